@@ -26,7 +26,7 @@ fn limit_arenas() {
 }
 
 fn main() -> ExitCode {
-    if let Err(error) = quorate::env::check_cpu() {
+    if let Err(error) = quorate_base::env::check_cpu() {
         eprintln!("error: {error}");
         return ExitCode::FAILURE;
     }

@@ -12,16 +12,16 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use quorate::env::{
+use quorate_base::env::{
     Clock, Monotonic, OsClock, OsEntropy, TaskHandle, Tasks, TokioTasks, deadline_in, timeout_at,
 };
-use quorate::membership::{ChitchatGossip, Gossip, GossipConfig, Liveness};
-use quorate::net::{
+use quorate_base::types::{ByteCount, NodeId};
+use quorate_cluster::membership::{ChitchatGossip, Gossip, GossipConfig, Liveness};
+use quorate_network::net::{
     BulkStream, ClusterSecret, FrameMetadata, Handler, HandlerError, LargeCallServer, Message,
     PeerError, PeerIdentity, QuicConfig, QuicLimits, QuicTransport, RequestContext, ServiceId,
     Transport, call_large, inline_response,
 };
-use quorate::types::{ByteCount, NodeId};
 use tokio::runtime::Runtime;
 
 const SECRET: &str = "a secret that every node of the test knows";

@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use anyhow::anyhow;
 use clap::{Parser, ValueEnum};
-use quorate::store::{
+use quorate_base::types::ByteCount;
+use quorate_store::{
     Batch, Cached, Durability, Family, InlineStorage, KeyRange, MetaOptions, MetaStore, RocksMeta,
     Visit, raise_descriptor_limit,
 };
-use quorate::types::ByteCount;
 
 use rows::{KeyOrder, Objects, mix};
 use usage::{Usage, is_compacting, resident_mib};

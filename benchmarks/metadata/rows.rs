@@ -6,7 +6,7 @@
 
 use anyhow::Context;
 use bytes::Bytes;
-use quorate::store::{Batch, Family};
+use quorate_store::{Batch, Family};
 
 /// The default `store.inline_max`. A larger body is stored as an extent.
 const INLINE_MAX: usize = 16 << 10;

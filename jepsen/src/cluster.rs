@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use quorate::env::{Clock, OsClock};
+use quorate_base::env::{Clock, OsClock};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 
 use crate::client::Client;
 use crate::node_location::{NodeLocation, REGION, TOKEN, Tuning};
 use crate::run_directory::RunDirectory;
-use quorate::client::Credentials;
+use quorate_network::client::Credentials;
 
 /// Maximum time for a node to start.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -395,7 +395,7 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use quorate::env::OsClock;
+    use quorate_base::env::OsClock;
 
     use super::{Client, Cluster, process_state};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use parking_lot::Mutex;
-use quorate::env::{Clock, OsClock};
+use quorate_base::env::{Clock, OsClock};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value, json};
@@ -292,7 +292,7 @@ mod tests {
     use std::sync::Arc;
 
     use parking_lot::Mutex;
-    use quorate::env::OsClock;
+    use quorate_base::env::OsClock;
 
     use serde_json::json;
 

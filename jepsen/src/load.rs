@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::env::{Clock, OsClock, TaskHandle, Tasks};
+use quorate_base::env::{Clock, OsClock, TaskHandle, Tasks};
 use tokio::sync::oneshot;
 
 use crate::client::{Client, Outcome};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 use futures_util::future::{Either, select};
-use quorate::env::OsClock;
+use quorate_base::env::OsClock;
 use quorate_jepsen::growth::{self, GrowthResult, Preload, grow};
 use quorate_jepsen::inspect::InspectCommand;
 use quorate_jepsen::matrix::{Matrix, all_passed, supported_mix, table};

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use anyhow::Context;
-use quorate::env::{Clock, OsClock};
+use quorate_base::env::{Clock, OsClock};
 
 use crate::checker::Finding;
 use crate::content::mix as scramble;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use anyhow::Context;
-use quorate::env::OsClock;
+use quorate_base::env::OsClock;
 
 use crate::checker::{Finding, Verdict, linearizable};
 use crate::history::parse;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use futures_util::future::join_all;
-use quorate::admin::PartitionMap;
-use quorate::env::{Clock, Monotonic, OsClock};
-use quorate::topology::{
+use quorate_admin::admin_api::PartitionMap;
+use quorate_base::env::{Clock, Monotonic, OsClock};
+use quorate_topology::{
     DangerPolicy, HealingReport, LayoutInfo, PlanReport, StageRequest, StagedChange, Transfers,
 };
 use serde::de::DeserializeOwned;

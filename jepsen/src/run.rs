@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use md5::{Digest, Md5};
-use quorate::env::{Clock, OsClock, Tasks, TokioTasks};
+use quorate_base::env::{Clock, OsClock, Tasks, TokioTasks};
 use tokio::sync::oneshot;
 
 use crate::checker::suite::{self, Guarantee, Requirements, worst};

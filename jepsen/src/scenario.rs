@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use quorate::env::{Clock, OsClock, TokioTasks};
+use quorate_base::env::{Clock, OsClock, TokioTasks};
 
 use crate::client::{Client, Outcome};
 use crate::cluster::Cluster;

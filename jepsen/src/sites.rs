@@ -12,8 +12,8 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use futures_util::FutureExt;
 use futures_util::future::join;
-use quorate::env::{Clock, OsClock};
-use quorate::topology::{DangerPolicy, StagedChange};
+use quorate_base::env::{Clock, OsClock};
+use quorate_topology::{DangerPolicy, StagedChange};
 
 use crate::checker::{Verdict, sites, versions};
 use crate::history::{Entry, History, parse};

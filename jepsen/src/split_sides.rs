@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use quorate::admin::WriteInfo;
-use quorate::env::{Clock, OsClock, Tasks, TokioTasks};
+use quorate_admin::admin_api::WriteInfo;
+use quorate_base::env::{Clock, OsClock, Tasks, TokioTasks};
 use serde_json::json;
 use tokio::sync::oneshot;
 

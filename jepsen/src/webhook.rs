@@ -9,8 +9,8 @@ use axum::routing::post;
 use axum::{Json, Router};
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
-use quorate::client::{ClientRequest, target};
-use quorate::env::{Clock, TaskHandle, Tasks, TokioTasks};
+use quorate_base::env::{Clock, TaskHandle, Tasks, TokioTasks};
+use quorate_network::client::{ClientRequest, target};
 use serde_json::Value;
 use tokio::net::TcpListener;
 

@@ -1,6 +1,5 @@
 //! Tests of the single-writer workload and its audit against a mock store on loopback. The audit
 //! must detect lost, corrupt and unexpected objects, and must accept a correct store.
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,11 +13,11 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use parking_lot::Mutex;
-use quorate::client::Credentials;
-use quorate::env::{Clock, OsClock, TaskHandle, Tasks, TokioTasks};
+use quorate_base::env::{Clock, OsClock, TaskHandle, Tasks, TokioTasks};
 use quorate_jepsen::client::Client;
 use quorate_jepsen::history::History;
 use quorate_jepsen::load::Load;
+use quorate_network::client::Credentials;
 
 /// The bug that the mock store simulates.
 #[derive(Clone, Copy, PartialEq, Eq)]

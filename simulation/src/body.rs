@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quorate::catalog::{BodyError, BodyMd5, BodySource, VerifiedBody};
+use quorate_catalog::{BodyError, BodyMd5, BodySource, VerifiedBody};
 
 /// A body that is available immediately. It reports a constant MD5, regardless of its content.
 pub struct ReadyBody(Option<Bytes>);

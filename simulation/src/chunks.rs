@@ -1,7 +1,7 @@
 //! Test helper that reads single chunks from a segment log.
 
-use quorate::store::{CheckedChunk, SegmentLog, StoreError};
-use quorate::types::ExtentId;
+use quorate_base::types::ExtentId;
+use quorate_store::{CheckedChunk, SegmentLog, StoreError};
 
 /// Extension trait for reading one chunk. Production code only reads chunk ranges.
 pub trait ReadChunk {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use quorate::env::{Clock, Monotonic, UnixMillis};
+use quorate_base::env::{Clock, Monotonic, UnixMillis};
 
 /// An effectively infinite duration that does not overflow Tokio's time arithmetic.
 const NEVER: Duration = Duration::from_secs(100 * 365 * 86_400);
@@ -157,7 +157,7 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use quorate::env::Clock;
+    use quorate_base::env::Clock;
 
     use super::{SimClock, WallClock, WorldTime};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate::types::NodeId;
+use quorate_base::types::NodeId;
 
 #[doc(hidden)]
 pub use crate::aliases::coverage::*;

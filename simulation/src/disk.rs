@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::store::{Create, Disk, DiskFile, DiskSpace, StoreError};
+use quorate_store::{Create, Disk, DiskFile, DiskSpace, StoreError};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate::env::Entropy;
+use quorate_base::env::Entropy;
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 
@@ -98,7 +98,7 @@ impl Entropy for SimEntropy {
 
 #[cfg(test)]
 mod tests {
-    use quorate::env::Entropy;
+    use quorate_base::env::Entropy;
 
     use super::{Seed, SimEntropy, fnv1a};
 

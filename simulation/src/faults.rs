@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::types::NodeId;
+use quorate_base::types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use crate::coverage::POINTS;

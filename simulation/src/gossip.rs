@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::env::{Clock, Entropy, Monotonic, Tasks};
-use quorate::membership::{Gossip, Liveness, PeerState};
-use quorate::types::NodeId;
+use quorate_base::env::{Clock, Entropy, Monotonic, Tasks};
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::{Gossip, Liveness, PeerState};
 use tokio::sync::watch;
 
 use crate::clock::SimClock;

@@ -9,7 +9,7 @@
 //! 3. This crate does not use unbiased `select!`, hash map iteration order, or threads. Each of
 //!    these three has been observed to break invariant 1.
 //! 4. A simulated component only rejects or loses what its production counterpart may reject or
-//!    lose. It returns only the errors that `quorate::net::PeerError` documents.
+//!    lose. It returns only the errors that `quorate_network::net::PeerError` documents.
 
 mod aliases;
 

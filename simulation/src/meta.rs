@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use quorate::store::{
+use quorate_store::{
     Batch, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore, Operation,
     StoreError, Visit, decode_sum, encode_sum,
 };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use quorate::store::{Disk, Mounts, StoreError};
+use quorate_store::{Disk, Mounts, StoreError};
 
 use crate::disk::SimDisk;
 use crate::power::Power;

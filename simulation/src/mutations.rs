@@ -7,7 +7,7 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use anyhow::Context;
-use quorate::env::mutation::Mutation;
+use quorate_base::env::mutation::Mutation;
 
 use crate::entropy::Seed;
 use crate::scenario::{self, Plan, Report, RunOptions, Scenario};
@@ -684,28 +684,25 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::UserActsAsAccount,
-        (
-            LIBRARY,
-            "registry::iam::tests::user_has_only_the_rights_of_its_policies_and_enabled_groups",
-        ),
+        (LIBRARY, "identities::tests::user_has_only_the_rights_of_its_policies_and_enabled_groups"),
         1,
         "a user performs an action that no policy allows",
     ),
     test(
         Mutation::IgnoreSessionPolicy,
-        (LIBRARY, "registry::iam::tests::policies_of_keys_and_sessions_narrow_every_later_session"),
+        (LIBRARY, "identities::tests::policies_of_keys_and_sessions_narrow_every_later_session"),
         1,
         "a session performs an action outside its policy",
     ),
     test(
         Mutation::IgnoreIdentityDeny,
-        (LIBRARY, "registry::iam::tests::deny_in_any_policy_wins"),
+        (LIBRARY, "identities::tests::deny_in_any_policy_wins"),
         1,
         "a user performs an action that its group denies",
     ),
     test(
         Mutation::IgnoreRevocation,
-        (LIBRARY, "registry::iam::tests::session_ends_with_its_key_user_or_role"),
+        (LIBRARY, "identities::tests::session_ends_with_its_key_user_or_role"),
         1,
         "a revoked token is accepted",
     ),
@@ -771,7 +768,7 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::AcknowledgeAllEntries,
-        (LIBRARY, "catalog::rows::outbox::tests::acknowledgement_removes_only_what_was_delivered"),
+        (LIBRARY, "rows::outbox::tests::acknowledgement_removes_only_what_was_delivered"),
         1,
         "the event of a concurrent write is lost",
     ),
@@ -783,7 +780,7 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::SequencerFromClock,
-        (LIBRARY, "catalog::rows::outbox::tests::slow_clock_does_not_lower_the_sequencer"),
+        (LIBRARY, "rows::outbox::tests::slow_clock_does_not_lower_the_sequencer"),
         1,
         "a later write has a lower sequencer",
     ),
@@ -825,10 +822,7 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::SwitchAfterThaw,
-        (
-            LIBRARY,
-            "registry::settings::placement_change::tests::switch_fails_after_its_freeze_was_replaced",
-        ),
+        (LIBRARY, "settings::placement_change::tests::switch_fails_after_its_freeze_was_replaced"),
         1,
         "an undrained home is replaced",
     ),
@@ -898,7 +892,7 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::DiscardUnknownSubscription,
-        (LIBRARY, "catalog::dispatch::census::tests::lane_waits_for_the_epoch_of_its_subscription"),
+        (LIBRARY, "outbox::census::tests::lane_waits_for_the_epoch_of_its_subscription"),
         1,
         "the events of a new subscription are discarded",
     ),
@@ -916,7 +910,7 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::SumForeignIncrements,
-        (LIBRARY, "catalog::values::data_type_tests::counter_has_one_sibling_for_each_actor"),
+        (LIBRARY, "values::data_type_tests::counter_has_one_sibling_for_each_actor"),
         1,
         "a replica replaces the increments of other actors",
     ),
@@ -992,7 +986,7 @@ pub fn run_plan(
 
 #[cfg(feature = "mutations")]
 fn plant(mutation: Option<Mutation>) -> anyhow::Result<()> {
-    quorate::env::mutation::plant(mutation);
+    quorate_base::env::mutation::plant(mutation);
     Ok(())
 }
 

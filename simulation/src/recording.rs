@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate::env::mutation::Mutation;
+use quorate_base::env::mutation::Mutation;
 use serde::{Deserialize, Serialize};
 
 use crate::entropy::Seed;

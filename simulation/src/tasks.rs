@@ -17,8 +17,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use quorate::env::{TaskHandle, Tasks};
-use quorate::types::NodeId;
+use quorate_base::env::{TaskHandle, Tasks};
+use quorate_base::types::NodeId;
 use tokio::task::AbortHandle;
 
 use crate::entropy::Seed;
@@ -216,7 +216,7 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
     use std::time::Duration;
 
-    use quorate::env::{Tasks, blocking};
+    use quorate_base::env::{Tasks, blocking};
 
     use super::SimTasks;
     use crate::clock::WorldTime;

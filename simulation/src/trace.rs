@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::codec::Crc32c;
-use quorate::net::Message;
-use quorate::types::NodeId;
+use quorate_base::codec::Crc32c;
+use quorate_base::types::NodeId;
+use quorate_network::net::Message;
 
 use crate::clock::WorldTime;
 use crate::entropy::{fnv1a, mix};

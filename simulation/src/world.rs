@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::env::Entropy;
-use quorate::types::NodeId;
+use quorate_base::env::Entropy;
+use quorate_base::types::NodeId;
 
 use crate::clock::{SimClock, WallClock, WorldTime};
 use crate::entropy::{Seed, SimEntropy};

@@ -1,7 +1,5 @@
 //! Tests of appends: races between appends, crashes, garbage collection, packing and re-encoding.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,14 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use futures_util::future::{join, join_all};
-use quorate::catalog::{
+use quorate_base::types::Key;
+use quorate_catalog::{
     AppendError, AppendTarget, CatalogError, CatalogLimits, DeletionRequest, GcSettings, NewObject,
     ObjectReader, PackSettings, WriteCondition,
 };
-use quorate::node::Node;
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
-use quorate::replication::{Level, Outcome, RepairSettings};
-use quorate::types::Key;
+use quorate_cluster::tables::{Level, Outcome, RepairSettings};
+use quorate_node::Node;
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;

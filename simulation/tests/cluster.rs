@@ -1,7 +1,5 @@
 //! Runs the `objects` scenario over a fixed range of seeds and checks its invariants.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;

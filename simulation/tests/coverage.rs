@@ -1,13 +1,11 @@
 //! Checks that the simulator's lists of probes, crash points and planted bugs match the production
 //! sources. Coverage reports are meaningless if the lists are out of date.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use quorate::env::mutation::Mutation;
+use quorate_base::env::mutation::Mutation;
 use quorate_simulation::coverage::{MARKS, POINTS};
 use quorate_simulation::mutations::{Detector, LIBRARY, TABLE, TestName};
 

@@ -1,8 +1,6 @@
 //! Determinism tests: the same seed must produce the same run, both within a process and across
 //! processes.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::process::Command;
 use std::time::Duration;
 

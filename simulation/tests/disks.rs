@@ -2,8 +2,6 @@
 //! as missing. A disk failure does not affect other disks. No data is lost if power fails while a
 //! disk is being drained.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -12,16 +10,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use quorate::catalog::{NewObject, WriteCondition};
-use quorate::codec::Crc32c;
-use quorate::env::{TaskHandle, Tasks, TokioTasks};
-use quorate::registry::{CreateBucket, OwnerId};
-use quorate::replication::{Level, OperatorCommand};
-use quorate::store::{
-    Batch, Disk, DiskChangeError, DiskCondition, DiskDirectories, Disks, DisksDependencies,
-    Durability, Family, MetaStore, StoreError, has_unflagged_missing_extents,
-};
-use quorate::types::{ByteCount, DiskId, ExtentId, Key};
+use quorate_base::codec::Crc32c;
+use quorate_base::env::{TaskHandle, Tasks, TokioTasks};
+use quorate_base::types::{ByteCount, DiskId, ExtentId, Key};
+use quorate_catalog::{NewObject, WriteCondition};
+use quorate_cluster::tables::{Level, OperatorCommand};
+use quorate_registry::{CreateBucket, OwnerId};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::disk::SimDisk;
@@ -31,6 +25,10 @@ use quorate_simulation::meta::MemMeta;
 use quorate_simulation::mounts::SimMounts;
 use quorate_simulation::power::Power;
 use quorate_simulation::world::{World, WorldOptions, simulate};
+use quorate_store::{
+    Batch, Disk, DiskChangeError, DiskCondition, DiskDirectories, Disks, DisksDependencies,
+    Durability, Family, MetaStore, StoreError, has_unflagged_missing_extents,
+};
 
 const DATA_DIRECTORY: &str = "/data";
 const A: &str = "/bay/0";

@@ -1,13 +1,11 @@
 //! Tests that a node detects a rollback of its data directory, regardless of how often a supervisor
 //! restarts the node.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::node::Node;
-use quorate::types::NodeId;
+use quorate_base::types::NodeId;
+use quorate_node::Node;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};

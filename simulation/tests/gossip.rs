@@ -1,8 +1,6 @@
 //! Tests for the assumptions that Quorate makes about chitchat in its production configuration: the
 //! failure detection time, and the number of node incarnations that fit in one message.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -11,8 +9,8 @@ use chitchat::{
     ChitchatConfig, ChitchatHandle, ChitchatId, ChitchatMessage, Deserializable,
     FailureDetectorConfig, spawn_chitchat,
 };
-use quorate::membership::GossipConfig;
-use quorate::types::NodeId;
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::GossipConfig;
 use quorate_simulation::clock::WorldTime;
 use quorate_simulation::world::simulate;
 

@@ -1,24 +1,18 @@
 //! Tests of self-healing: a member that stays down is marked out, unless a guard forbids it, and is
 //! taken back in when it returns.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
-use quorate::catalog::{CatalogError, DeletionRequest, NewObject, WriteCondition};
-use quorate::membership::facts;
-use quorate::node::Node;
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
-use quorate::replication::{Level, RepairSettings};
-use quorate::ring::{Layout, ShardRange};
-use quorate::store::Family;
-use quorate::topology::{
-    DangerPolicy, HealingMember, HealingSettings, StageRequest, StagedChange, is_range_plan,
-};
-use quorate::types::{Key, NodeId, Zone};
+use quorate_base::ring::{Layout, ShardRange};
+use quorate_base::types::{Key, NodeId, Zone};
+use quorate_catalog::{CatalogError, DeletionRequest, NewObject, WriteCondition};
+use quorate_cluster::membership::facts;
+use quorate_cluster::tables::{Level, RepairSettings};
+use quorate_node::Node;
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
@@ -26,6 +20,10 @@ use quorate_simulation::faults::{Fault, FaultTarget, Kind};
 use quorate_simulation::scenario::{RunOptions, find};
 use quorate_simulation::trace::TextLog;
 use quorate_simulation::world::{World, WorldOptions, simulate};
+use quorate_store::Family;
+use quorate_topology::{
+    DangerPolicy, HealingMember, HealingSettings, StageRequest, StagedChange, is_range_plan,
+};
 
 const BUCKET: &str = "bucket";
 

@@ -1,25 +1,23 @@
 //! Tests that the reported health matches what clients experience (I11) under permanent faults.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
-use quorate::admin::{ClusterStatus, HealthLevel};
-use quorate::blob::Availability;
-use quorate::catalog::{CatalogError, GcSettings, NewObject, WriteCondition};
-use quorate::node::Node;
-use quorate::object_health::{Evidence, ListCursor, ListQuery};
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
-use quorate::replication::Level;
-use quorate::topology::{DangerPolicy, StageRequest, StagedChange};
-use quorate::types::{Key, NodeId};
+use quorate_admin::admin_api::{ClusterStatus, HealthLevel};
+use quorate_admin::object_health::{Evidence, ListCursor, ListQuery};
+use quorate_base::types::{Key, NodeId};
+use quorate_blob::Availability;
+use quorate_catalog::{CatalogError, GcSettings, NewObject, WriteCondition};
+use quorate_cluster::tables::Level;
+use quorate_node::Node;
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
+use quorate_topology::{DangerPolicy, StageRequest, StagedChange};
 
 const BUCKET: &str = "health";
 

@@ -9,24 +9,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::codec::{
+use quorate_base::codec::{
     apply_delta, decode_message, encode_delta, encode_format, encode_message, murmur128,
 };
-use quorate::env::metrics;
-use quorate::membership::LAYOUT_BYTES_MAX;
-use quorate::node::Node;
-use quorate::reconfiguration::{MoveProgress, StepInput, advance};
-use quorate::replication::{ChangeOutcome, NewRow, RowKey, RowToChange, TableId, Version};
-use quorate::ring::{
+use quorate_base::env::metrics;
+use quorate_base::reconfiguration::{MoveProgress, StepInput, advance};
+use quorate_base::ring::{
     Capacity, CommittedPlan, Epoch, LIST_LENGTH_MAX, Layout, LayoutAssignment, Member,
     PartitionCount, Reassignment,
 };
-use quorate::store::Family;
-use quorate::topology::{DangerPolicy, LayoutRow, StageRequest, StagedChange, TopologyError};
-use quorate::types::{ByteCount, ClusterId, NodeId, Zone};
+use quorate_base::types::{ByteCount, ClusterId, NodeId, Zone};
+use quorate_cluster::membership::LAYOUT_BYTES_MAX;
+use quorate_cluster::tables::{ChangeOutcome, NewRow, RowKey, RowToChange, TableId, Version};
+use quorate_node::Node;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
+use quorate_store::Family;
+use quorate_topology::{DangerPolicy, LayoutRow, StageRequest, StagedChange, TopologyError};
 use serde::Serialize;
 
 /// A lock that lets only one cluster run at a time, because metrics are global to the process.

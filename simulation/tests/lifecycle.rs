@@ -1,31 +1,27 @@
 //! Tests for features that depend on wall-clock time. A skewed clock must not expire anything
 //! early, and an object that cannot be expired must not block other objects.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::join_all;
-use quorate::catalog::{
+use quorate_base::codec::murmur128;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::{Key, NodeId};
+use quorate_catalog::{
     Catalog, CatalogError, CompletedPart, DeletionRequest, GcSettings, ListObjects, ListUploads,
     NewObject, ObjectLock, ObjectRecord, VersionId, WriteCondition,
 };
-use quorate::codec::murmur128;
-use quorate::env::UnixMillis;
-use quorate::registry::settings::lifecycle::{
+use quorate_cluster::tables::Level;
+use quorate_registry::settings::lifecycle::{
     Expiration, LifecycleFilter, Transition, TransitionTime,
 };
-use quorate::registry::settings::{
+use quorate_registry::settings::{
     LifecycleRule, Quota, SettingsChange, SmallObjectRule, StorageClass,
 };
-use quorate::registry::{
-    BucketRecord, CreateBucket, OwnerId, Retention, RetentionMode, Versioning,
-};
-use quorate::replication::Level;
-use quorate::types::{Key, NodeId};
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId, Retention, RetentionMode, Versioning};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;

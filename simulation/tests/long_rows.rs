@@ -1,23 +1,21 @@
 //! Tests for key-value rows that exceed the frame size because partitioned replicas accumulated
 //! siblings.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::catalog::{CatalogError, KvBase, KvRead, KvWriteReceipt};
-use quorate::node::Node;
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
-use quorate::replication::{Level, RepairSettings};
-use quorate::store::Family;
-use quorate::types::Key;
+use quorate_base::types::Key;
+use quorate_catalog::{CatalogError, KvBase, KvRead, KvWriteReceipt};
+use quorate_cluster::tables::{Level, RepairSettings};
+use quorate_node::Node;
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::faults;
 use quorate_simulation::world::{World, WorldOptions, simulate};
+use quorate_store::Family;
 
 const BUCKET: &str = "grown";
 /// The number of replicas. The cluster has one more node, which is a gateway.

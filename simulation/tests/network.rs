@@ -1,7 +1,5 @@
-//! Tests that the simulated network provides the guarantees of `quorate::net` and that its faults
+//! Tests that the simulated network provides the guarantees of `quorate_network::net` and that its faults
 //! behave like real ones.
-
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,13 +7,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quorate::env::{Clock, Monotonic};
-use quorate::membership::{Gossip, Liveness};
-use quorate::net::{
+use quorate_base::env::{Clock, Monotonic};
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::{Gossip, Liveness};
+use quorate_network::net::{
     BulkStream, FrameMetadata, Handler, HandlerError, Message, PeerError, RequestContext,
     ServiceId, Transport,
 };
-use quorate::types::NodeId;
 use quorate_simulation::clock::SimClock;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{SimNode, World, WorldOptions, simulate};
@@ -504,7 +502,8 @@ fn a_transfer_waits_while_the_window_of_its_peer_is_full() {
         };
 
         let deadline = pair.deadline(10 * SECOND);
-        let end: Option<()> = quorate::env::timeout_at(&*pair.one.clock, deadline, flood).await;
+        let end: Option<()> =
+            quorate_base::env::timeout_at(&*pair.one.clock, deadline, flood).await;
 
         assert!(end.is_none());
         assert!(sent < 40, "the transfer accepted {sent} pieces");

@@ -1,8 +1,6 @@
 //! Tests of packing: each rule that protects packed objects, and the features that must keep
 //! working with them.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,20 +9,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use quorate::blob::{Availability, BlobRepairSettings, CHUNK_BYTES, ExtentRef, Share};
-use quorate::catalog::{
+use quorate_admin::object_health::{ListCursor, ListQuery};
+use quorate_base::types::{ByteCount, Key, NodeId};
+use quorate_blob::{Availability, BlobRepairSettings, CHUNK_BYTES, ExtentRef, Share};
+use quorate_catalog::{
     CatalogError, CatalogLimits, DeletionRequest, GcSettings, NewObject, PackSettings, VersionId,
     WriteCondition,
 };
-use quorate::membership::facts;
-use quorate::node::Node;
-use quorate::object_health::{ListCursor, ListQuery};
-use quorate::registry::settings::StorageClass;
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
-use quorate::replication::{Level, RepairSettings};
-use quorate::store::Family;
-use quorate::topology::{DangerPolicy, StageRequest, StagedChange};
-use quorate::types::{ByteCount, Key, NodeId};
+use quorate_cluster::membership::facts;
+use quorate_cluster::tables::{Level, RepairSettings};
+use quorate_node::Node;
+use quorate_registry::settings::StorageClass;
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::coverage::ArmedCrash;
@@ -32,6 +28,8 @@ use quorate_simulation::entropy::Seed;
 use quorate_simulation::io_counters;
 use quorate_simulation::scenario::packs::keys_of_one_shard;
 use quorate_simulation::world::{World, WorldOptions, simulate};
+use quorate_store::Family;
+use quorate_topology::{DangerPolicy, StageRequest, StagedChange};
 
 const BUCKET: &str = "packed";
 const BODY_BYTES: usize = 64 << 10;

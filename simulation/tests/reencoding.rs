@@ -1,26 +1,24 @@
 //! Tests a cluster that shrinks below the width of its erasure code. Meanwhile, nodes crash and a
 //! client overwrites and deletes objects.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use quorate::blob::BlobRepairSettings;
-use quorate::catalog::{CatalogError, DeletionRequest, NewObject, WriteCondition};
-use quorate::node::Node;
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
-use quorate::replication::Level;
-use quorate::topology::{DangerPolicy, StageRequest, StagedChange};
-use quorate::types::{ByteCount, Key};
+use quorate_base::types::{ByteCount, Key};
+use quorate_blob::BlobRepairSettings;
+use quorate_catalog::{CatalogError, DeletionRequest, NewObject, WriteCondition};
+use quorate_cluster::tables::Level;
+use quorate_node::Node;
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::coverage::ArmedCrash;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
+use quorate_topology::{DangerPolicy, StageRequest, StagedChange};
 
 const NODES: u8 = 5;
 const KEYS: u32 = 12;

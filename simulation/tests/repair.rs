@@ -1,8 +1,6 @@
 //! Anti-entropy tests: replicas converge quickly, repair traffic is proportional to their
 //! differences, and purged data never reappears.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,27 +9,27 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join;
-use quorate::catalog::{
+use quorate_base::causality::HybridTime;
+use quorate_base::env::{deadline_in, timeout_at};
+use quorate_base::merkle::Leaf;
+use quorate_base::ring::Partition;
+use quorate_base::types::{Key, NodeId};
+use quorate_catalog::{
     BodyError, BodySource, CatalogError, DeletionRequest, KvBase, KvScan, NewObject, VerifiedBody,
     WriteCondition,
 };
-use quorate::causality::HybridTime;
-use quorate::env::{deadline_in, timeout_at};
-use quorate::merkle::Leaf;
-use quorate::node::Node;
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
-use quorate::replication::{
+use quorate_cluster::tables::{
     Inventory, Level, OperatorCommand, RedundancySummary, RepairSettings, ReplicationError, RowKey,
     RowWrite, TableId, WritePurpose, leaf_key,
 };
-use quorate::ring::Partition;
-use quorate::store::{Batch, Family};
-use quorate::types::{Key, NodeId};
+use quorate_node::Node;
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::faults::{self, Fault, FaultTarget, Kind};
 use quorate_simulation::world::{World, WorldOptions, simulate};
+use quorate_store::{Batch, Family};
 
 const BUCKET: &str = "repaired";
 const PARTITIONS: u32 = 16;

@@ -1,6 +1,5 @@
 //! Compaction tests: compaction reclaims space and loses no data under power failures, races,
 //! corruption and full disks.
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -11,18 +10,18 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
-use quorate::codec::Crc32c;
-use quorate::env::{TaskHandle, Tasks, TokioTasks};
-use quorate::store::{
-    Batch, CommitLimits, CompactionLimits, CompactionReport, CompactionStep, Create, Disk,
-    DiskFile, DiskSpace, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore,
-    Operation, RecoveryReport, Rows, SegmentLog, SegmentOptions, SegmentStats, StoreError, Visit,
-};
-use quorate::types::{ByteCount, DiskId, ExtentId};
+use quorate_base::codec::Crc32c;
+use quorate_base::env::{TaskHandle, Tasks, TokioTasks};
+use quorate_base::types::{ByteCount, DiskId, ExtentId};
 use quorate_simulation::chunks::ReadChunk;
 use quorate_simulation::disk::SimDisk;
 use quorate_simulation::meta::MemMeta;
 use quorate_simulation::power::Power;
+use quorate_store::{
+    Batch, CommitLimits, CompactionLimits, CompactionReport, CompactionStep, Create, Disk,
+    DiskFile, DiskSpace, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore,
+    Operation, RecoveryReport, Rows, SegmentLog, SegmentOptions, SegmentStats, StoreError, Visit,
+};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

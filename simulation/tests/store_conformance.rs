@@ -1,6 +1,5 @@
 //! Conformance tests: the simulated metadata store and disk behave like RocksDB and a real
 //! directory for any sequence of operations.
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,17 +7,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::{Just, Strategy, any, prop, prop_oneof, proptest};
 use proptest::test_runner::Config;
-use quorate::codec::Crc32c;
-use quorate::env::TokioTasks;
-use quorate::store::{
-    Batch, CompactionLimits, CompactionStep, Create, Disk, DiskFile, Durability, Family, KeyRange,
-    MetaOptions, MetaStore, OsDisk, RocksMeta, SegmentLog, SegmentOptions, StoreError, Visit,
-};
-use quorate::types::{ByteCount, DiskId, ExtentId};
+use quorate_base::codec::Crc32c;
+use quorate_base::env::TokioTasks;
+use quorate_base::types::{ByteCount, DiskId, ExtentId};
 use quorate_simulation::chunks::ReadChunk;
 use quorate_simulation::disk::SimDisk;
 use quorate_simulation::meta::MemMeta;
 use quorate_simulation::power::Power;
+use quorate_store::{
+    Batch, CompactionLimits, CompactionStep, Create, Disk, DiskFile, Durability, Family, KeyRange,
+    MetaOptions, MetaStore, OsDisk, RocksMeta, SegmentLog, SegmentOptions, StoreError, Visit,
+};
 
 type Change = (Family, Vec<u8>, Option<Vec<u8>>);
 
@@ -270,7 +269,7 @@ fn written_rows(path: &Path) -> std::path::PathBuf {
 
 const DISK: DiskId = DiskId::from_bytes([5; 16]);
 
-async fn open_log(path: &Path) -> (SegmentLog, quorate::store::RecoveryReport) {
+async fn open_log(path: &Path) -> (SegmentLog, quorate_store::RecoveryReport) {
     open_over(path, Arc::new(open_rocks(&path.join("rows")))).await
 }
 
@@ -282,7 +281,7 @@ async fn open_log_and_rows(path: &Path) -> (SegmentLog, Arc<RocksMeta>) {
 async fn open_over(
     path: &Path,
     meta: Arc<RocksMeta>,
-) -> (SegmentLog, quorate::store::RecoveryReport) {
+) -> (SegmentLog, quorate_store::RecoveryReport) {
     let disk = Arc::new(OsDisk::open(&path.join("segments")).unwrap());
     let options = SegmentOptions { segment_size: ByteCount::mib(4), ..SegmentOptions::new(DISK) };
     SegmentLog::open(disk, meta, Arc::new(TokioTasks::current()), options).await.unwrap()

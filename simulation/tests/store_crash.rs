@@ -1,6 +1,5 @@
 //! Crash tests for local storage: power fails at every step of a commit and of recovery, and
 //! acknowledged writes must survive.
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -8,17 +7,17 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate::codec::Crc32c;
-use quorate::env::{TaskHandle, Tasks, TokioTasks};
-use quorate::store::{
-    Batch, CommitLimits, Disk, Family, MetaStore, RecoveryReport, RowUpdate, Rows, SegmentLog,
-    SegmentOptions, StoreError,
-};
-use quorate::types::{ByteCount, DiskId, ExtentId};
+use quorate_base::codec::Crc32c;
+use quorate_base::env::{TaskHandle, Tasks, TokioTasks};
+use quorate_base::types::{ByteCount, DiskId, ExtentId};
 use quorate_simulation::chunks::ReadChunk;
 use quorate_simulation::disk::SimDisk;
 use quorate_simulation::meta::MemMeta;
 use quorate_simulation::power::Power;
+use quorate_store::{
+    Batch, CommitLimits, Disk, Family, MetaStore, RecoveryReport, RowUpdate, Rows, SegmentLog,
+    SegmentOptions, StoreError,
+};
 
 /// A scheduler that runs tasks on this thread and blocking operations inline.
 struct InlineTasks(TokioTasks);

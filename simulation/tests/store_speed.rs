@@ -1,19 +1,18 @@
 //! Benchmarks for local storage. Run them with `cargo test --release -p quorate-simulation --test
 //! store_speed -- --ignored --nocapture --test-threads=1`.
-#![expect(clippy::unwrap_used, reason = "benchmark helpers may panic")]
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::codec::Crc32c;
-use quorate::env::{Clock, OsClock, TokioTasks};
-use quorate::store::{
+use quorate_base::codec::Crc32c;
+use quorate_base::env::{Clock, OsClock, TokioTasks};
+use quorate_base::types::{DiskId, ExtentId};
+use quorate_simulation::chunks::ReadChunk;
+use quorate_store::{
     Batch, CommitLimits, Family, MetaOptions, OsDisk, RocksMeta, RowUpdate, Rows, SegmentLog,
     SegmentOptions,
 };
-use quorate::types::{DiskId, ExtentId};
-use quorate_simulation::chunks::ReadChunk;
 
 const CHUNK: usize = 256 << 10;
 
@@ -25,7 +24,7 @@ fn cpu() -> Duration {
     Duration::from_millis(ticks * 10)
 }
 
-struct Stopwatch(OsClock, quorate::env::Monotonic, Duration);
+struct Stopwatch(OsClock, quorate_base::env::Monotonic, Duration);
 
 impl Stopwatch {
     fn start() -> Self {

@@ -1,8 +1,6 @@
 //! Object versioning tests. Despite races and crashes, an acknowledged version remains until it is
 //! deleted, and a deleted version never reappears.
 
-#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
-
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
@@ -11,17 +9,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::{Either, join_all, select};
-use quorate::catalog::{
+use quorate_base::env::UnixMillis;
+use quorate_base::types::{Key, NodeId};
+use quorate_catalog::{
     CatalogError, DeletionRequest, LegalHold, ListVersions, ListedVersion, NewObject, ObjectLock,
     ObjectSettings, VersionEntry, VersionId, WriteCondition,
 };
-use quorate::env::UnixMillis;
-use quorate::node::Node;
-use quorate::registry::settings::Tags;
-use quorate::registry::settings::lifecycle::VersionPosition;
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
-use quorate::replication::Level;
-use quorate::types::{Key, NodeId};
+use quorate_cluster::tables::Level;
+use quorate_node::Node;
+use quorate_registry::settings::Tags;
+use quorate_registry::settings::lifecycle::VersionPosition;
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 
-use crate::store::CachedExtent;
+use quorate_store::CachedExtent;
 
 use super::context::BlobContext;
 use super::error::BlobError;

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::env::{NextStep, Step, Worker, blocking};
-use crate::store::{CompactionLimits, CompactionStep, DiskSpace, SegmentLog, StoreError};
+use quorate_base::env::{NextStep, Step, Worker, blocking, log};
+use quorate_store::{CompactionLimits, CompactionStep, DiskSpace, SegmentLog, StoreError};
 
 use super::context::BlobContext;
 use super::registrar::ExtentRegistrar;
@@ -61,11 +61,11 @@ impl Compactor {
                 // One stopped disk does not end compaction on the other disks.
                 Err(_) if self.context.segments.are_several() && log.stopped().is_some() => {}
                 Err(error @ (StoreError::Stopped { .. } | StoreError::Stopping)) => {
-                    tracing::error!(%error, "compaction stopped");
+                    log::error!(%error, "compaction stopped");
                     return None;
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "segment compaction failed");
+                    log::warn!(%error, "segment compaction failed");
                     outcome = Err(error);
                 }
             }
@@ -89,7 +89,7 @@ impl Compactor {
         match report.step {
             CompactionStep::Idle | CompactionStep::Kept => Ok(IDLE_INTERVAL),
             CompactionStep::Copied | CompactionStep::Removed => {
-                tracing::info!(?report, "compacted segments");
+                log::info!(?report, "compacted segments");
                 Ok(self.context.pause_after(report.copied_bytes, BYTES_PER_SECOND))
             }
         }

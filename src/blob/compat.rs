@@ -8,10 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 
-use crate::net::{BulkStream, HandlerError, Message};
-use crate::replication::{Level, ReplicationError};
-use crate::ring::Partition;
-use crate::types::{ByteCount, ExtentId, NodeId};
+use quorate_base::ring::Partition;
+use quorate_base::types::{ByteCount, ExtentId, NodeId};
+use quorate_cluster::tables::{Level, ReplicationError};
+use quorate_network::net::{BulkStream, HandlerError, Message};
 
 use super::availability::ExtentHealth;
 use super::error::BlobError;

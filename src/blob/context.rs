@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::codec::decode_format;
-use crate::env::Clock;
-use crate::membership::Liveness;
-use crate::replication::{Coordinator, Level, ReplicaPlan, ReplicationError};
-use crate::store::{Disks, Family};
-use crate::types::{Code, ExtentId, NodeId};
+use quorate_base::codec::decode_format;
+use quorate_base::env::Clock;
+use quorate_base::types::{Code, ExtentId, NodeId};
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::{Coordinator, Level, ReplicaPlan, ReplicationError};
+use quorate_store::{Disks, Family};
 
 use super::error::BlobError;
 use super::extent::{BlobWriteParams, ErasureCoding, ExtentRecord, LOCAL_SLOT, Origin};

@@ -23,12 +23,14 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use prometheus::IntCounter;
 
-use crate::codec::{decode_format, encode_format};
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{Monotonic, NextStep, Step, Worker, deadline_in, metrics, probe, timeout_at};
-use crate::replication::ReplicationError;
-use crate::store::{DrainingDisk, Family, StoreError, StoredExtent};
-use crate::types::{DiskId, ExtentId};
+use quorate_base::codec::{decode_format, encode_format};
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{
+    Monotonic, NextStep, Step, Worker, deadline_in, log, metrics, probe, timeout_at,
+};
+use quorate_base::types::{DiskId, ExtentId};
+use quorate_cluster::tables::ReplicationError;
+use quorate_store::{DrainingDisk, Family, StoreError, StoredExtent};
 
 use super::context::BlobContext;
 use super::extent::{ExtentRecord, LOCAL_SLOT};
@@ -149,7 +151,7 @@ impl DiskRecovery {
             match self.advance_pass(disk, pass).await {
                 Ok(delay) => pause = pause.min(delay),
                 Err(error) => {
-                    tracing::warn!(disk = %disk.disk, %error, "failed to drain a disk; will retry");
+                    log::warn!(disk = %disk.disk, %error, "failed to drain a disk; will retry");
                     pass.due = Some(deadline_in(
                         &*self.context.clock(),
                         POLL_INTERVAL * SCAN_PAUSE_FACTOR,
@@ -211,7 +213,7 @@ impl DiskRecovery {
     ) -> Result<u64, ReplicationError> {
         match self.drain_extent(extent, source).await {
             Err(error @ (ReplicationError::Damaged(_) | ReplicationError::Unavailable { .. })) => {
-                tracing::warn!(%extent, disk = %source.disk, %error, "failed to move an extent off its disk");
+                log::warn!(%extent, disk = %source.disk, %error, "failed to move an extent off its disk");
                 Ok(0)
             }
             result => result,

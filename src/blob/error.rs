@@ -1,7 +1,7 @@
 //! Errors of blob reads and writes.
 
-use crate::replication::ReplicationError;
-use crate::types::ExtentId;
+use quorate_base::types::ExtentId;
+use quorate_cluster::tables::ReplicationError;
 
 /// The reason why a blob write or read failed.
 #[derive(Debug, Clone, thiserror::Error)]

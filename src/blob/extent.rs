@@ -3,10 +3,10 @@
 use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
-use crate::causality::HybridTime;
-use crate::codec::{Crc32c, Format};
-use crate::replication::{Level, RowKey, TableId};
-use crate::types::{Code, ExtentId, NodeId};
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::{Crc32c, Format};
+use quorate_base::types::{Code, ExtentId, NodeId};
+use quorate_cluster::tables::{Level, RowKey, TableId};
 
 /// Chunk size in bytes. A chunk is the unit of checksums, disk records and transfer buffers.
 pub const CHUNK_BYTES: usize = 256 * 1024;
@@ -60,7 +60,7 @@ pub struct ObjectName {
 impl ObjectName {
     /// The byte that separates the first and the last key in the name of a pack, which is an extent
     /// that belongs to many objects. Object keys are UTF-8, so they never contain this byte.
-    pub(crate) const PACK_SEPARATOR: u8 = 0xff;
+    pub const PACK_SEPARATOR: u8 = 0xff;
 
     /// Returns whether this is the name of a pack.
     #[must_use]

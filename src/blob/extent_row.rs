@@ -6,10 +6,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::causality::{Actor, HybridTime, Stamp};
-use crate::codec::Format;
-use crate::replication::{Record, TableId, Version};
-use crate::types::{ExtentId, NodeId};
+use quorate_base::causality::{Actor, HybridTime, Stamp};
+use quorate_base::codec::Format;
+use quorate_base::types::{ExtentId, NodeId};
+use quorate_cluster::tables::{Record, TableId, Version};
 
 use super::extent::{ErasureCoding, ExtentRecord, ExtentRef, ObjectName, Origin, format_number};
 
@@ -159,11 +159,11 @@ mod tests {
     use proptest::prelude::*;
 
     use super::{ExtentRow, ExtentState};
-    use crate::blob::extent::{ExtentRecord, ObjectName, Origin};
-    use crate::causality::{Actor, HybridTime, Stamp};
-    use crate::codec::{decode_format, encode_format};
-    use crate::replication::{Record, Version};
-    use crate::types::NodeId;
+    use crate::extent::{ExtentRecord, ObjectName, Origin};
+    use quorate_base::causality::{Actor, HybridTime, Stamp};
+    use quorate_base::codec::{decode_format, encode_format};
+    use quorate_base::types::NodeId;
+    use quorate_cluster::tables::{Record, Version};
 
     fn record(writer: u8, begun: u64) -> ExtentRecord {
         let object = ObjectName { routing: "bucket+shard".into(), sort: "key".into() };

@@ -12,12 +12,12 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::mpsc;
 
-use crate::codec::{Crc32c, encode_format};
-use crate::env::{Monotonic, deadline_in, timeout_at};
-use crate::membership::Liveness;
-use crate::net::SILENCE_POLL_INTERVAL;
-use crate::replication::{Level, ReplicaPlan, ReplicationError};
-use crate::types::{Code, ExtentId, FailureCause, NodeId};
+use quorate_base::codec::{Crc32c, encode_format};
+use quorate_base::env::{Monotonic, deadline_in, timeout_at};
+use quorate_base::types::{Code, ExtentId, FailureCause, NodeId};
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::{Level, ReplicaPlan, ReplicationError};
+use quorate_network::net::SILENCE_POLL_INTERVAL;
 
 use super::context::BlobContext;
 use super::erasure::{StripeEncoder, Stripes, fragment_write_quorum, zone_safe_fragment_count};

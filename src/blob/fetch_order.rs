@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::replication::ReplicaSet;
-use crate::ring::{Layout, Partition};
-use crate::types::NodeId;
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::NodeId;
+use quorate_cluster::tables::ReplicaSet;
 
 /// The number of list positions that store object records and replicated data by default.
 const REPLICA_POSITIONS: usize = 3;
@@ -23,14 +23,14 @@ pub(crate) struct Urgency {
 
 /// The urgency of every partition at one moment.
 #[derive(Debug, Default)]
-pub(crate) struct RepairOrder {
+pub struct RepairOrder {
     /// The partitions whose urgency is above the default.
     degraded: BTreeMap<Partition, Urgency>,
 }
 
 impl RepairOrder {
     /// Ranks the partitions of `layout`. The ranking is trivial if all members are up.
-    pub(crate) fn of(layout: &Layout, is_up: impl Fn(NodeId) -> bool) -> Self {
+    pub fn of(layout: &Layout, is_up: impl Fn(NodeId) -> bool) -> Self {
         let members = layout.members().iter().map(|member| member.node);
         let down: BTreeSet<NodeId> = members.filter(|node| !is_up(*node)).collect();
         if down.is_empty() {
@@ -51,7 +51,7 @@ impl RepairOrder {
         Self { degraded: layout.all_partitions().filter_map(rank).collect() }
     }
 
-    pub(crate) fn urgency(&self, partition: Partition) -> Urgency {
+    pub fn urgency(&self, partition: Partition) -> Urgency {
         self.degraded.get(&partition).copied().unwrap_or_default()
     }
 
@@ -65,8 +65,8 @@ impl RepairOrder {
 #[cfg(test)]
 mod tests {
     use super::{RepairOrder, Urgency};
-    use crate::ring::{Capacity, Layout, Member, PartitionCount};
-    use crate::types::{ClusterId, NodeId, Zone};
+    use quorate_base::ring::{Capacity, Layout, Member, PartitionCount};
+    use quorate_base::types::{ClusterId, NodeId, Zone};
 
     fn layout() -> Layout {
         let member = |number| Member {

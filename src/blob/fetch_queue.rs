@@ -23,11 +23,12 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::codec::{Format, decode_format, encode_format};
-use crate::replication::{Change, DataPresence, ReplicationError, RowKey, TableId, WriteHook};
-use crate::ring::Partition;
-use crate::store::{Batch, Disks, Family, KeyRange, MetaStore, Rows, StoreError, Visit};
-use crate::types::ExtentId;
+use quorate_base::codec::{Format, decode_format, encode_format};
+use quorate_base::env::log;
+use quorate_base::ring::Partition;
+use quorate_base::types::ExtentId;
+use quorate_cluster::tables::{Change, DataPresence, ReplicationError, RowKey, TableId, WriteHook};
+use quorate_store::{Batch, Disks, Family, KeyRange, MetaStore, Rows, StoreError, Visit};
 
 use super::extent::{LOCAL_SLOT, extent_of};
 use super::extent_row::{ExtentRow, ExtentState};
@@ -236,7 +237,7 @@ pub(super) fn read_queue_page(
         }
         match FetchEntry::parse(key) {
             Some(found) => entries.push(found),
-            None => tracing::error!("skipped an unreadable entry in the fetch queue"),
+            None => log::error!("skipped an unreadable entry in the fetch queue"),
         }
         Visit::Next
     })?;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::types::ByteCount;
+use quorate_base::types::ByteCount;
 
 /// Default limit on fetched bytes per second while the cluster is serving clients.
 const DEFAULT_RATE_WITH_CLIENTS: ByteCount = ByteCount::mib(256);

@@ -31,17 +31,17 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use crate::codec::{decode_format, encode_format};
-use crate::env::{
-    Clock, Monotonic, NextStep, Step, Worker, deadline_in, metrics, probe, timeout_at,
+use quorate_base::codec::{decode_format, encode_format};
+use quorate_base::env::{
+    Clock, Monotonic, NextStep, Step, Worker, deadline_in, log, metrics, probe, timeout_at,
 };
-use crate::membership::Liveness;
-use crate::replication::{
+use quorate_base::ring::{Epoch, Partition};
+use quorate_base::types::{ByteCount, ExtentId};
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::{
     DataPresence, KeyIntervals, ReadDetail, ReplicaSet, ReplicationError, TableId, scan_ranges,
 };
-use crate::ring::{Epoch, Partition};
-use crate::store::{Batch, Family, KeyRange, StoreError, Visit, has_unflagged_missing_extents};
-use crate::types::{ByteCount, ExtentId};
+use quorate_store::{Batch, Family, KeyRange, StoreError, Visit, has_unflagged_missing_extents};
 
 use super::context::{BlobContext, FetchFailure};
 use super::erasure::FragmentRebuilder;
@@ -213,7 +213,7 @@ impl ExtentFetcher {
     async fn run_step(&self, backoffs: &mut Backoffs) -> NextStep {
         let fetched = self.fetch_queued(&self.context.clock(), backoffs).await;
         if let Err(error) = &fetched {
-            tracing::error!(%error, "failed to process the fetch queue");
+            log::error!(%error, "failed to process the fetch queue");
         }
         self.when_queued().telling(&fetched)
     }
@@ -309,7 +309,7 @@ impl ExtentFetcher {
             && !self.context.hook.stranded.is_unreferenced(extent);
         if is_lost && wait >= LOSS_WARNING_DELAY && (is_new_failure || waited < LOSS_WARNING_DELAY)
         {
-            tracing::warn!(%extent, "found no intact copy of an extent on any node");
+            log::warn!(%extent, "found no intact copy of an extent on any node");
         }
         wait
     }
@@ -421,7 +421,7 @@ impl ExtentFetcher {
                 return Err(error);
             }
             Some(Err(error)) => {
-                tracing::warn!(extent = %entry.extent, %error, "failed to fetch an extent");
+                log::warn!(extent = %entry.extent, %error, "failed to fetch an extent");
                 FetchOutcome::Failed(FetchFailure::Failed)
             }
             None => {
@@ -469,7 +469,7 @@ impl ExtentFetcher {
             let extent = row.named(entry.extent);
             let placed = PlacedExtent { extent, routing: entry.row.routing.clone() };
             if let Err(error) = self.copy_extent(&placed, &row).await {
-                tracing::debug!(extent = %entry.extent, %error, "found no reachable intact copy of an extent");
+                log::debug!(extent = %entry.extent, %error, "found no reachable intact copy of an extent");
                 self.context.hook.stranded.track(
                     (&entry.row, entry.row.partition(&*self.context.coordinator.layout()?)),
                     &row,

@@ -9,7 +9,7 @@
 
 use std::ops::Range;
 
-use crate::net::{BulkReceiver, BulkSender, HandlerError};
+use quorate_network::net::{BulkReceiver, BulkSender, HandlerError};
 
 use super::sink::Sink;
 use super::wire::ChunkCredit;
@@ -103,11 +103,11 @@ mod tests {
     use parking_lot::Mutex;
 
     use super::{CreditSender, credit_limit, wait_for_credit};
-    use crate::blob::read_ahead::{ChunkReceiver, ChunkSender, ReadAhead, download_channel};
-    use crate::blob::sink::Sink;
-    use crate::blob::wire::ChunkCredit;
-    use crate::env::OsClock;
-    use crate::net::{BulkReceiver, BulkSender, PeerError};
+    use crate::read_ahead::{ChunkReceiver, ChunkSender, ReadAhead, download_channel};
+    use crate::sink::Sink;
+    use crate::wire::ChunkCredit;
+    use quorate_base::env::OsClock;
+    use quorate_network::net::{BulkReceiver, BulkSender, PeerError};
 
     /// The messages that a reader has sent, in order. `None` marks the end of the stream.
     #[derive(Clone, Default)]

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::codec::{decode_format, encode_format, encode_message};
-use crate::env::{deadline_in, probe, timeout_at};
-use crate::net::BulkStream;
-use crate::replication::{Level, RowKey};
-use crate::store::StoreError;
-use crate::types::{Code, ExtentId, NodeId};
+use quorate_base::codec::{decode_format, encode_format, encode_message};
+use quorate_base::env::{deadline_in, probe, timeout_at};
+use quorate_base::types::{Code, ExtentId, NodeId};
+use quorate_cluster::tables::{Level, RowKey};
+use quorate_network::net::BulkStream;
+use quorate_store::StoreError;
 
 use super::availability::Availability;
 use super::context::BlobContext;

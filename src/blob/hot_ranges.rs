@@ -16,8 +16,8 @@ use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::env::{Monotonic, metrics};
-use crate::types::{ByteCount, ExtentId};
+use quorate_base::env::{Monotonic, metrics};
+use quorate_base::types::{ByteCount, ExtentId};
 
 use super::error::BlobError;
 use super::extent::{CHUNK_BYTES, ExtentRef};
@@ -166,8 +166,8 @@ mod tests {
     use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 
     use super::{BlobError, Chunks, ExtentRef, HOT_REQUESTS_MIN, HotRanges, PERIOD};
-    use crate::env::{Clock, Monotonic, OsClock};
-    use crate::types::{ByteCount, ExtentId};
+    use quorate_base::env::{Clock, Monotonic, OsClock};
+    use quorate_base::types::{ByteCount, ExtentId};
 
     /// A gateway whose cache holds two 1 MiB bodies, and which counts its reads.
     struct Gateway {

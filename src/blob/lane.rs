@@ -8,11 +8,11 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::codec::{Crc32c, decode_message, encode_message};
-use crate::env::{deadline_in, timeout_at};
-use crate::replication::ReplicaPlan;
-use crate::store::StoreError;
-use crate::types::{ExtentId, FailureCause, NodeId, ReplicaFailures};
+use quorate_base::codec::{Crc32c, decode_message, encode_message};
+use quorate_base::env::{deadline_in, timeout_at};
+use quorate_base::types::{ExtentId, FailureCause, NodeId, ReplicaFailures};
+use quorate_cluster::tables::ReplicaPlan;
+use quorate_store::StoreError;
 
 use super::context::BlobContext;
 use super::error::BlobError;

@@ -1,9 +1,9 @@
 //! Queries that ask one node whether it stores an extent, and which fragment it stores.
 
-use crate::codec::{decode_message, encode_message};
-use crate::env::deadline_in;
-use crate::net::Message;
-use crate::types::{ExtentId, NodeId};
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::deadline_in;
+use quorate_base::types::{ExtentId, NodeId};
+use quorate_network::net::Message;
 
 use super::context::BlobContext;
 use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, FragmentClaim, STALL_MAX};

@@ -14,13 +14,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use crate::codec::{decode_message, encode_message};
-use crate::env::{blocking, deadline_in};
-use crate::membership::Liveness;
-use crate::net::Message;
-use crate::replication::Level;
-use crate::ring::{Layout, Reassignment};
-use crate::types::{ExtentId, NodeId};
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::{blocking, deadline_in};
+use quorate_base::ring::{Layout, Reassignment};
+use quorate_base::types::{ExtentId, NodeId};
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::Level;
+use quorate_network::net::Message;
 
 use super::availability::{Availability, ExtentHealth, LocalState};
 use super::context::{BlobContext, FetchFailure};

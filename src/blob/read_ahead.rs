@@ -15,9 +15,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::env::{Clock, Monotonic, metrics};
-use crate::replication::ReplicationError;
-use crate::store::StoreError;
+use quorate_base::env::{Clock, Monotonic, metrics};
+use quorate_cluster::tables::ReplicationError;
+use quorate_store::StoreError;
 
 use super::error::BlobError;
 use super::extent::CHUNK_BYTES;
@@ -285,7 +285,7 @@ mod tests {
         BlobError, BudgetUsage, CHUNK_BYTES, ChunkReceiver, ChunkSender, IDLE_TIMEOUT, LOAN_MAX,
         ReadAhead, download_channel,
     };
-    use crate::env::{Clock, OsClock};
+    use quorate_base::env::{Clock, OsClock};
 
     /// A download with an infinitely fast reader.
     struct FastDownload {

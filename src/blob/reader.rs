@@ -10,12 +10,12 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::stream::BoxStream;
 
-use crate::codec::encode_message;
-use crate::env::{deadline_in, is_bulk, timeout_at};
-use crate::net::BulkStream;
-use crate::replication::ReplicaPlan;
-use crate::store::StoreError;
-use crate::types::{ByteCount, FailureCause, NodeId, ReplicaFailures};
+use quorate_base::codec::encode_message;
+use quorate_base::env::{deadline_in, is_bulk, log, timeout_at};
+use quorate_base::types::{ByteCount, FailureCause, NodeId, ReplicaFailures};
+use quorate_cluster::tables::ReplicaPlan;
+use quorate_network::net::BulkStream;
+use quorate_store::StoreError;
 
 use super::cached_read::read_cached;
 use super::context::BlobContext;
@@ -188,7 +188,7 @@ impl BlobReader {
                 Ok(DeliveryOutcome::All) => return Ok(true),
                 Ok(DeliveryOutcome::SinkClosed) => return Ok(false),
                 Err(SourceError { reason, copy }) => {
-                    tracing::debug!(extent = %placed.extent.id, %node, reason, "extent read failed on one node; trying the next");
+                    log::debug!(extent = %placed.extent.id, %node, reason, "extent read failed on one node; trying the next");
                     let cause = match copy {
                         CopyState::Damaged => FailureCause::Corrupt(reason),
                         CopyState::Absent | CopyState::Unknown => FailureCause::Failed(reason),
@@ -418,7 +418,7 @@ enum DeliveryOutcome {
 #[cfg(test)]
 mod tests {
     use super::{ExtentRef, overlapping_extents};
-    use crate::types::ExtentId;
+    use quorate_base::types::ExtentId;
 
     #[test]
     fn range_selects_only_overlapping_extents() {

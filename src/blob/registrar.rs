@@ -7,7 +7,7 @@
 //!
 //! # Failure handling
 //! - *The node crashes between the seal and the row.* Each unregistered extent has a row in
-//!   [`Family::Fresh`](crate::store::Family), which is derived from the seal, so registration
+//!   [`Family::Fresh`](quorate_store::Family), which is derived from the seal, so registration
 //!   resumes after the restart.
 //! - *The row already exists*, because anti-entropy delivered it before the bytes arrived or
 //!   because the extent was deleted. The row is re-evaluated, which either clears its missing flag
@@ -29,12 +29,14 @@ use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 
-use crate::codec::{decode_format, encode_format};
-use crate::env::{NextStep, Step, Worker, metrics, probe};
-use crate::replication::{Outcome, ReadDetail, ReplicationError, RowKey, RowWrite, WritePurpose};
-use crate::ring::Partition;
-use crate::store::{Batch, Family, StoreError, UnregisteredExtent};
-use crate::types::{ExtentId, NodeId};
+use quorate_base::codec::{decode_format, encode_format};
+use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
+use quorate_base::ring::Partition;
+use quorate_base::types::{ExtentId, NodeId};
+use quorate_cluster::tables::{
+    Outcome, ReadDetail, ReplicationError, RowKey, RowWrite, WritePurpose,
+};
+use quorate_store::{Batch, Family, StoreError, UnregisteredExtent};
 
 use super::context::BlobContext;
 use super::extent::{ExtentRecord, LOCAL_SLOT, extent_of, extent_row};
@@ -113,7 +115,7 @@ impl ExtentRegistrar {
     async fn register_local_extents(&self) -> NextStep {
         let registered = self.register_pending().await;
         if let Err(error) = &registered {
-            tracing::debug!(%error, "extent registration failed; will retry");
+            log::debug!(%error, "extent registration failed; will retry");
             return NextStep::after(RETRY_DELAY).telling(&registered);
         }
         self.when_sealed()
@@ -177,10 +179,10 @@ impl ExtentRegistrar {
                 }
             },
             Ok(_) => {
-                tracing::error!(%extent, fragment, "found a sealed extent with an unknown fragment number")
+                log::error!(%extent, fragment, "found a sealed extent with an unknown fragment number")
             }
             Err(error) => {
-                tracing::error!(%extent, %error, "found a sealed extent with a corrupt record")
+                log::error!(%extent, %error, "found a sealed extent with a corrupt record")
             }
         }
         probe::crash_point("extent row written but extent not yet marked as registered");
@@ -316,7 +318,7 @@ impl ExtentRegistrar {
         let (registrar, routing) = (self.clone(), routing.clone());
         let work = async move {
             if let Err(error) = registrar.queue_if_missing(extent, routing).await {
-                tracing::warn!(%extent, %error, "failed to queue a missing extent for repair");
+                log::warn!(%extent, %error, "failed to queue a missing extent for repair");
             }
             registrar.state.row_checks.lock().remove(&extent);
         };
@@ -343,7 +345,7 @@ impl ExtentRegistrar {
     /// Reports that a local chunk could not be read, and queues the extent for repair if the chunk
     /// is corrupt.
     pub(super) fn report_read_error(&self, extent: ExtentId, chunk: u32, error: &StoreError) {
-        tracing::warn!(%extent, chunk, %error, "failed to read a chunk");
+        log::warn!(%extent, chunk, %error, "failed to read a chunk");
         if matches!(error, StoreError::Damaged { .. }) {
             self.report_corrupt(extent);
         }
@@ -359,7 +361,7 @@ impl ExtentRegistrar {
         let work = async move {
             if let Err(error) = registrar.queue_suspect(extent).await {
                 // The next read or scrub detects the corruption again.
-                tracing::warn!(%extent, %error, "failed to queue a corrupt extent for repair");
+                log::warn!(%extent, %error, "failed to queue a corrupt extent for repair");
                 registrar.context.hook.clear_suspect(extent);
             }
         };

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::FutureExt;
 
-use crate::codec::encode_format;
-use crate::replication::{Level, NewWrite, ReplicationError, RowKey};
+use quorate_base::codec::encode_format;
+use quorate_base::env::log;
+use quorate_cluster::tables::{Level, NewWrite, ReplicationError, RowKey};
 
 use super::context::BlobContext;
 use super::extent::{BlobWriteParams, ExtentRef, ObjectName, extent_row};
@@ -52,7 +53,7 @@ pub(super) fn discard_extents(
             {
                 // Garbage collection identifies the extent as an orphan once the extent is older
                 // than the purge watermark.
-                tracing::debug!(extent = %extent.id, %error, "failed to free an unreferenced extent");
+                log::debug!(extent = %extent.id, %error, "failed to free an unreferenced extent");
             }
         }
     };

@@ -20,10 +20,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 
-use crate::env::{NextStep, Step, Worker, metrics};
-use crate::replication::ReplicationError;
-use crate::store::{Batch, Disks, Family, KeyRange, MetaStore, StoreError, StoredExtent, Visit};
-use crate::types::ExtentId;
+use quorate_base::env::{NextStep, Step, Worker, log, metrics};
+use quorate_base::types::ExtentId;
+use quorate_cluster::tables::ReplicationError;
+use quorate_store::{Batch, Disks, Family, KeyRange, MetaStore, StoreError, StoredExtent, Visit};
 
 use super::context::BlobContext;
 use super::erasure::FragmentRebuilder;
@@ -94,7 +94,7 @@ impl Scrubber {
         let started = clock.monotonic();
         let scrubbed = self.scrub_round(interval).await;
         if let Err(error) = &scrubbed {
-            tracing::error!(%error, "scrub round failed");
+            log::error!(%error, "scrub round failed");
             return NextStep::after(RETRY_DELAY.min(interval)).telling(&scrubbed);
         }
         ROUNDS.inc();
@@ -169,7 +169,7 @@ impl Scrubber {
             return Ok(0);
         }
         CORRUPT.inc();
-        tracing::warn!(%extent, "scrubber found a corrupt extent");
+        log::warn!(%extent, "scrubber found a corrupt extent");
         self.registrar.report_corrupt(extent);
         Ok(stored.length.unwrap_or_default())
     }

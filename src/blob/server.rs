@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::codec::{decode_message, encode_message};
-use crate::net::{BulkStream, HandlerError, Message};
-use crate::store::StoreError;
-use crate::types::ExtentId;
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::types::ExtentId;
+use quorate_network::net::{BulkStream, HandlerError, Message};
+use quorate_store::StoreError;
 
 use super::context::BlobContext;
 use super::erasure::{FragmentRebuilder, FragmentSource};
@@ -138,7 +138,7 @@ impl BlobServer {
         extent: ExtentId,
         stream: &mut BulkStream,
     ) -> Result<(), LaneError> {
-        let broken = |error: crate::net::PeerError| LaneError::Failed(error.to_string());
+        let broken = |error: quorate_network::net::PeerError| LaneError::Failed(error.to_string());
         let ended = || LaneError::Failed("the stream ended without a seal".into());
         loop {
             let header = stream.receiver.next().await.map_err(broken)?.ok_or_else(ended)?;
@@ -166,7 +166,8 @@ impl BlobServer {
         mut credit: u32,
         mut stream: BulkStream,
     ) -> Result<(), HandlerError> {
-        let failed = |error: crate::net::PeerError| HandlerError::Failed(error.to_string());
+        let failed =
+            |error: quorate_network::net::PeerError| HandlerError::Failed(error.to_string());
         if self.context.local_fragment_record(extent).is_some() {
             // The reader expects a full replica and would mistake this fragment for the whole
             // extent.

@@ -8,11 +8,11 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore};
 
-use crate::env::Worker;
-use crate::replication::{Coordinator, ExtentPusher, ReplicationError, RowKey};
-use crate::ring::Partition;
-use crate::store::{Disks, Family, StoreError};
-use crate::types::{ByteCount, ExtentId, NodeId};
+use quorate_base::env::Worker;
+use quorate_base::ring::Partition;
+use quorate_base::types::{ByteCount, ExtentId, NodeId};
+use quorate_cluster::tables::{Coordinator, ExtentPusher, ReplicationError, RowKey};
+use quorate_store::{Disks, Family, StoreError};
 
 use super::compaction::{Compactor, node_used_percent};
 use super::context::BlobContext;

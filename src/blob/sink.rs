@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::codec::Crc32c;
-use crate::store::{Disks, StoreError};
-use crate::types::{ByteCount, ExtentId};
+use quorate_base::codec::Crc32c;
+use quorate_base::types::{ByteCount, ExtentId};
+use quorate_store::{Disks, StoreError};
 
 use super::extent::{CHUNK_BYTES, ExtentRef, LOCAL_SLOT, chunk_at};
 use super::read_ahead::ChunkSender;

@@ -17,12 +17,12 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::Semaphore;
 
-use crate::codec::{Crc32c, encode_format, encode_message};
-use crate::env::deadline_in;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::net::Message;
-use crate::replication::{Fanout, Payload, WriteAnswer, WriteResponse};
-use crate::types::{ExtentId, NodeId};
+use quorate_base::codec::{Crc32c, encode_format, encode_message};
+use quorate_base::env::deadline_in;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::types::{ExtentId, NodeId};
+use quorate_cluster::tables::{Fanout, Payload, WriteAnswer, WriteResponse};
+use quorate_network::net::Message;
 
 use super::context::BlobContext;
 use super::error::BlobError;

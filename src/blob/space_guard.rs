@@ -14,8 +14,8 @@
 
 use std::sync::Arc;
 
-use crate::replication::{Guard, IncomingWrite, ReplicationError, TableId, Verdict};
-use crate::store::Disks;
+use quorate_cluster::tables::{Guard, IncomingWrite, ReplicationError, TableId, Verdict};
+use quorate_store::Disks;
 
 /// Write amplification of a row, which is written to the write-ahead log and later to an SST file.
 const WRITE_AMPLIFICATION: u64 = 2;

@@ -19,11 +19,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::causality::HybridTime;
-use crate::env::Monotonic;
-use crate::replication::RowKey;
-use crate::ring::Partition;
-use crate::types::ExtentId;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::Monotonic;
+use quorate_base::ring::Partition;
+use quorate_base::types::ExtentId;
+use quorate_cluster::tables::RowKey;
 
 use super::extent::{ExtentRef, ObjectName, extent_of};
 use super::extent_row::ExtentRow;

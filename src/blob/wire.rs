@@ -5,9 +5,9 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use crate::codec::Crc32c;
-use crate::net::ServiceId;
-use crate::types::{ExtentId, NodeId};
+use quorate_base::codec::Crc32c;
+use quorate_base::types::{ExtentId, NodeId};
+use quorate_network::net::ServiceId;
 
 use super::availability::LocalState;
 
@@ -152,7 +152,7 @@ impl PieceHeader {
 #[cfg(test)]
 mod tests {
     use super::PieceHeader;
-    use crate::codec::Crc32c;
+    use quorate_base::codec::Crc32c;
 
     #[test]
     fn piece_headers_round_trip() {

@@ -26,9 +26,9 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::StreamExt;
 
-use crate::env::mutation::{Mutation, is_planted};
-use crate::replication::ReplicationError;
-use crate::types::ExtentId;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::types::ExtentId;
+use quorate_cluster::tables::ReplicationError;
 
 use super::context::BlobContext;
 use super::erasure::StripeEncoder;
@@ -85,7 +85,7 @@ impl BlobWriter {
     /// larger body, which would otherwise survive fewer failures than the rest. Some fragments of
     /// such an extent are empty.
     #[must_use]
-    pub(crate) const fn coding_short_extents(mut self) -> Self {
+    pub const fn coding_short_extents(mut self) -> Self {
         self.codes_short_extents = true;
         self
     }

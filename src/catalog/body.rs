@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::checksum::Checksum;
-use crate::codec::SharedMd5;
+use quorate_base::codec::SharedMd5;
 
 /// An error in receiving a request body.
 #[derive(Debug, thiserror::Error)]

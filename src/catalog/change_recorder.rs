@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::causality::HybridTime;
-use crate::env::UnixMillis;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::registry::BucketRecord;
-use crate::registry::settings::{
+use quorate_base::causality::HybridTime;
+use quorate_base::env::UnixMillis;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::types::Key;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{
     BucketSettings, ChangeSource, EventKind, ObjectChange, Purpose, Subscription, Tags,
 };
-use crate::types::Key;
 
 use super::change_stamper::{ChangeStamper, raise_null_floor};
 use super::error::CatalogError;

@@ -1,10 +1,10 @@
 //! The stamper, which gives the local writes of a replicated bucket their logical stamps. It runs
 //! inside Paxos rounds and performs no I/O.
 
-use crate::causality::HybridTime;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::registry::BucketRecord;
-use crate::registry::settings::Purpose;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::Purpose;
 
 use super::rows::{
     ChangeStamp, ObjectRow, Outbox, Stamps, StoredObject, VersionName, VersionRow, VersionState,

@@ -8,7 +8,7 @@ use ring::digest;
 use serde::{Deserialize, Serialize};
 use twox_hash::{XxHash3_64, XxHash3_128, XxHash64};
 
-use crate::codec::Md5;
+use quorate_base::codec::Md5;
 
 /// A checksum algorithm of the S3 API (`x-amz-checksum-*`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -74,7 +74,7 @@ impl ChecksumAlgorithm {
     }
 
     /// Returns the CRC variant, or `None` if the algorithm is not a CRC.
-    pub(in crate::catalog) const fn crc(self) -> Option<CrcAlgorithm> {
+    pub(crate) const fn crc(self) -> Option<CrcAlgorithm> {
         match self {
             Self::Crc32 => Some(CrcAlgorithm::Crc32IsoHdlc),
             Self::Crc32c => Some(CrcAlgorithm::Crc32Iscsi),
@@ -95,7 +95,7 @@ impl ChecksumAlgorithm {
 
     /// Returns whether this is one of the five original algorithms, which older releases can
     /// decode.
-    pub(in crate::catalog) const fn is_original(self) -> bool {
+    pub(crate) const fn is_original(self) -> bool {
         matches!(self, Self::Crc32 | Self::Crc32c | Self::Crc64Nvme | Self::Sha1 | Self::Sha256)
     }
 }
@@ -127,9 +127,7 @@ pub struct Checksum {
 ///
 /// An older release treats a record as corrupt if a checksum list contains an unknown algorithm,
 /// but it ignores unknown fields.
-pub(in crate::catalog) fn split_by_compatibility(
-    checksums: Vec<Checksum>,
-) -> (Vec<Checksum>, Vec<Checksum>) {
+pub(crate) fn split_by_compatibility(checksums: Vec<Checksum>) -> (Vec<Checksum>, Vec<Checksum>) {
     checksums.into_iter().partition(|sum| sum.algorithm.is_original())
 }
 
@@ -166,7 +164,7 @@ impl ChecksumHasher {
     }
 
     /// Returns the raw checksum of `bytes`.
-    pub(in crate::catalog) fn of(algorithm: ChecksumAlgorithm, bytes: &[u8]) -> Vec<u8> {
+    pub(crate) fn of(algorithm: ChecksumAlgorithm, bytes: &[u8]) -> Vec<u8> {
         let mut sum = Self::new(algorithm);
         sum.update(bytes);
         sum.finish()

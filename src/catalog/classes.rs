@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::membership::{Gossip, Liveness, PeerState, facts};
-use crate::registry::settings::StorageClass;
-use crate::ring::{FragmentPlacement, Layout, LayoutVersion};
-use crate::types::{Code, ParseCodeError};
+use quorate_base::ring::{FragmentPlacement, Layout, LayoutVersion};
+use quorate_base::types::{Code, ParseCodeError};
+use quorate_cluster::membership::{Gossip, Liveness, PeerState, facts};
+use quorate_registry::settings::StorageClass;
 
 /// The redundancy scheme of stored objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -216,7 +216,7 @@ impl ClassFault {
 #[cfg(test)]
 mod tests {
     use super::{Agreement, ClassFault, ClassSettings, RedundancyScheme};
-    use crate::registry::settings::StorageClass;
+    use quorate_registry::settings::StorageClass;
 
     fn settings_of(settings: &[(StorageClass, &str)]) -> ClassSettings {
         let scheme = |text: &str| text.parse::<RedundancyScheme>().unwrap();

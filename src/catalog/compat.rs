@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::env::Worker;
-use crate::registry::{BucketRecord, KeyName};
-use crate::replication::{Level, ServiceLevel};
-use crate::types::{Key, UploadId};
+use quorate_base::env::Worker;
+use quorate_base::types::{Key, UploadId};
+use quorate_cluster::tables::{Level, ServiceLevel};
+use quorate_registry::{BucketRecord, KeyName};
 
 use super::body::BodySource;
 use super::error::CatalogError;

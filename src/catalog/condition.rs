@@ -1,8 +1,8 @@
 //! Preconditions of conditional writes (S3 user guide, "Conditional requests"). This module
 //! performs no I/O.
 
-use crate::causality::HybridTime;
-use crate::replication::VersionOrder;
+use quorate_base::causality::HybridTime;
+use quorate_cluster::tables::VersionOrder;
 
 use super::error::CatalogError;
 use super::rows::{ObjectRow, StoredObject};
@@ -47,7 +47,7 @@ impl WriteCondition {
     /// Returns whether a deletion with this condition fails if the object does not exist. AWS
     /// rejects such a deletion if the condition requires an ETag. It treats every other condition
     /// on a missing object as met.
-    pub(in crate::catalog) const fn needs_object(&self) -> bool {
+    pub(crate) const fn needs_object(&self) -> bool {
         matches!(self, Self::Matches(_) | Self::Like(ExpectedAttributes { etag: Some(_), .. }))
     }
 
@@ -56,10 +56,7 @@ impl WriteCondition {
     /// # Errors
     /// Returns [`CatalogError::NoSuchKey`] if the condition requires an object and none exists, or
     /// [`CatalogError::ConditionFailed`] if the object does not match.
-    pub(in crate::catalog) fn evaluate(
-        &self,
-        current: Option<&ObjectRow>,
-    ) -> Result<(), CatalogError> {
+    pub(crate) fn evaluate(&self, current: Option<&ObjectRow>) -> Result<(), CatalogError> {
         let row = current.filter(|row| row.object.is_some() || row.version_state.is_some());
         let is_marker = row.is_some_and(|row| row.object.is_none());
         match (self, row) {
@@ -84,7 +81,7 @@ impl WriteCondition {
     ///
     /// # Errors
     /// Returns the same errors as [`WriteCondition::evaluate`].
-    pub(in crate::catalog) fn evaluate_version(
+    pub(crate) fn evaluate_version(
         &self,
         object: Option<&StoredObject>,
         written: HybridTime,
@@ -139,15 +136,15 @@ fn seconds(time: HybridTime) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::{ExpectedAttributes, WriteCondition};
-    use crate::catalog::error::CatalogError;
-    use crate::catalog::locks::ObjectLock;
-    use crate::catalog::records::ObjectSettings;
-    use crate::catalog::rows::VersionState;
-    use crate::catalog::rows::{BodyLocation, ObjectRow, StoredObject};
-    use crate::causality::{HybridTime, Stamp};
-    use crate::codec::Crc32c;
-    use crate::replication::Version;
-    use crate::types::{BucketId, NodeId};
+    use crate::error::CatalogError;
+    use crate::locks::ObjectLock;
+    use crate::records::ObjectSettings;
+    use crate::rows::VersionState;
+    use crate::rows::{BodyLocation, ObjectRow, StoredObject};
+    use quorate_base::causality::{HybridTime, Stamp};
+    use quorate_base::codec::Crc32c;
+    use quorate_base::types::{BucketId, NodeId};
+    use quorate_cluster::tables::Version;
 
     fn object(etag: &str) -> ObjectRow {
         let stamp =
@@ -166,7 +163,7 @@ mod tests {
             settings: ObjectSettings::default(),
             data_write: None,
             stamps: None,
-            class: crate::registry::settings::StorageClass::Standard,
+            class: quorate_registry::settings::StorageClass::Standard,
             encryption: None,
         };
         let version = Version { stamp, ..Version::unminted() };

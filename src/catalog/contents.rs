@@ -3,12 +3,12 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::codec::decode_format;
-use crate::registry::settings::Purpose;
-use crate::registry::{BucketRecord, EmptinessCheck, shards};
-use crate::replication::{
+use quorate_base::codec::decode_format;
+use quorate_cluster::tables::{
     Coordinator, Level, ReplicationError, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
+use quorate_registry::settings::Purpose;
+use quorate_registry::{BucketRecord, EmptinessCheck, shards};
 
 use super::outbox_index::outbox_in;
 use super::rows::ObjectRow;

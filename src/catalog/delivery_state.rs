@@ -3,9 +3,9 @@
 //! The state comes from the object record that a GET or HEAD reads anyway, so reporting the status
 //! costs no additional read.
 
-use crate::registry::BucketRecord;
-use crate::registry::settings::{Purpose, ReplicationRule, Subscription, SubscriptionId};
-use crate::types::Key;
+use quorate_base::types::Key;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{Purpose, ReplicationRule, Subscription, SubscriptionId};
 
 use super::error::CatalogError;
 use super::records::ObjectRecord;

@@ -4,10 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::blob::{CHUNK_BYTES, ExtentRef};
-use crate::registry::settings::StorageClass;
-use crate::ring::FragmentPlacement;
-use crate::types::Code;
+use quorate_base::ring::FragmentPlacement;
+use quorate_base::types::Code;
+use quorate_blob::{CHUNK_BYTES, ExtentRef};
+use quorate_registry::settings::StorageClass;
 
 use super::classes::{ClassSettings, RedundancyScheme};
 
@@ -193,9 +193,9 @@ impl EncodingPolicy {
 #[cfg(test)]
 mod tests {
     use super::{ClassSettings, EncodingPolicy, ExtentForm, Mismatch, default_code};
-    use crate::registry::settings::StorageClass::{Standard, StandardIa};
-    use crate::ring::{Capacity, FragmentPlacement, Layout, Member, PartitionCount};
-    use crate::types::{ClusterId, NodeId, Zone};
+    use quorate_base::ring::{Capacity, FragmentPlacement, Layout, Member, PartitionCount};
+    use quorate_base::types::{ClusterId, NodeId, Zone};
+    use quorate_registry::settings::StorageClass::{Standard, StandardIa};
 
     /// Returns the placement of an initial layout whose zones have these numbers of nodes.
     fn placement(zone_sizes: &[usize]) -> FragmentPlacement {

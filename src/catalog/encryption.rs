@@ -2,7 +2,7 @@
 //! a master key.
 //!
 //! Data is encrypted before it is split into extents, so no disk, hint or inline body holds
-//! plaintext, and repair needs no key. [`cipher`](crate::cipher) defines the format.
+//! plaintext, and repair needs no key. [`cipher`](quorate_base::cipher) defines the format.
 //!
 //! # Failure cases
 //! - *A member runs a release without encryption support.* It would serve ciphertext, and would
@@ -16,10 +16,10 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::cipher::{Body, Encryptor, ObjectKey, Salt, WrappingKey, encrypt_body};
-use crate::env::Entropy;
-use crate::registry::KeyName;
-use crate::types::BucketId;
+use quorate_base::cipher::{Body, Encryptor, ObjectKey, Salt, WrappingKey, encrypt_body};
+use quorate_base::env::Entropy;
+use quorate_base::types::BucketId;
+use quorate_registry::KeyName;
 
 use super::encryption_error::EncryptionError;
 use super::error::CatalogError;
@@ -158,7 +158,7 @@ impl Encryption {
         self.kms.as_ref().map(|bound| &bound.attributes)
     }
 
-    /// Returns the [revision](crate::replication::Record::revision) of a record with this
+    /// Returns the [revision](quorate_cluster::tables::Record::revision) of a record with this
     /// encryption. Each rewrap increases it.
     pub(super) fn revision_of(encryption: Option<&Self>) -> u32 {
         encryption.and_then(|it| it.kept_by.key_generation()).map_or(0, |key| key.generation)

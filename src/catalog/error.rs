@@ -1,12 +1,12 @@
 //! The error type of catalog operations.
 
-use crate::blob::BlobError;
-use crate::cipher::CannotDecrypt;
-use crate::codec::{DecodeError, EncodeError, FormatError};
-use crate::env::UnixMillis;
-use crate::registry::settings::Quota;
-use crate::registry::{LevelNotAllowed, RegistryError};
-use crate::replication::{Level, Outcome, ReplicationError};
+use quorate_base::cipher::CannotDecrypt;
+use quorate_base::codec::{DecodeError, EncodeError, FormatError};
+use quorate_base::env::UnixMillis;
+use quorate_blob::BlobError;
+use quorate_cluster::tables::{Level, Outcome, ReplicationError};
+use quorate_registry::settings::Quota;
+use quorate_registry::{LevelNotAllowed, RegistryError};
 
 use super::body::BodyError;
 use super::checksum::ChecksumAlgorithm;

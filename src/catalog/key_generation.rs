@@ -8,9 +8,9 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
-use crate::env::Monotonic;
-use crate::registry::KeyName;
-use crate::types::OperationId;
+use quorate_base::env::Monotonic;
+use quorate_base::types::OperationId;
+use quorate_registry::KeyName;
 
 /// The lifetime of a fence that is not lifted. The count of references must finish within this
 /// time. After a retirement, the fence remains long enough to reject every write that was in
@@ -95,7 +95,7 @@ impl KeyFences {
 }
 
 /// Returns the key version in a transit ciphertext (`vault:v3:...`), or 0 if it has none.
-pub(crate) fn vault_key_version(encrypted: &str) -> u32 {
+pub fn vault_key_version(encrypted: &str) -> u32 {
     let version = encrypted.split(':').nth(1).and_then(|field| field.strip_prefix('v'));
     version.and_then(|number| number.parse().ok()).unwrap_or(0)
 }
@@ -105,9 +105,9 @@ mod tests {
     use std::time::Duration;
 
     use super::{FENCE_LIFETIME, KeyFences, KeyGeneration};
-    use crate::env::Monotonic;
-    use crate::registry::KeyName;
-    use crate::types::OperationId;
+    use quorate_base::env::Monotonic;
+    use quorate_base::types::OperationId;
+    use quorate_registry::KeyName;
 
     #[test]
     fn a_fence_that_expired_or_was_lifted_is_not_confirmed() {

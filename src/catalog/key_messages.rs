@@ -5,13 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{decode_message, encode_message};
-use crate::env::deadline_in;
-use crate::membership::Liveness;
-use crate::net::{Message, PeerError};
-use crate::registry::{KeyName, REGISTRY_SERVICE};
-use crate::replication::{Coordinator, Revision};
-use crate::types::{BucketId, NodeId, OperationId};
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::deadline_in;
+use quorate_base::types::{BucketId, NodeId, OperationId};
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::{Coordinator, Revision};
+use quorate_network::net::{Message, PeerError};
+use quorate_registry::{KeyName, REGISTRY_SERVICE};
 
 use super::error::CatalogError;
 use super::key_generation::KeyGeneration;

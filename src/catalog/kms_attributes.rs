@@ -11,8 +11,8 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::cipher::ObjectKey;
-use crate::registry::KeyName;
+use quorate_base::cipher::ObjectKey;
+use quorate_registry::KeyName;
 
 use super::error::CatalogError;
 
@@ -29,12 +29,12 @@ fn arn_resource(arn: &str) -> Option<&str> {
 }
 
 /// Returns whether a key ID names the key that AWS manages for S3.
-pub(crate) fn is_managed_key_id(id: &str) -> bool {
+pub fn is_managed_key_id(id: &str) -> bool {
     arn_resource(id).unwrap_or(id) == MANAGED_ALIAS
 }
 
 /// Returns the key name in a key ID, alias or ARN, or `None` if the name is invalid.
-pub(crate) fn key_name_of_id(id: &str) -> Option<KeyName> {
+pub fn key_name_of_id(id: &str) -> Option<KeyName> {
     if is_managed_key_id(id) {
         return Some(KeyName::usual());
     }

@@ -19,10 +19,10 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 
-use crate::cipher::WrappingKey;
-use crate::env::Monotonic;
-use crate::registry::KeyName;
-use crate::replication::Coordinator;
+use quorate_base::cipher::WrappingKey;
+use quorate_base::env::Monotonic;
+use quorate_cluster::tables::Coordinator;
+use quorate_registry::KeyName;
 
 use super::encryption_error::{EncryptionError, KmsError};
 use super::error::CatalogError;
@@ -283,8 +283,8 @@ mod tests {
     use std::time::Duration;
 
     use super::{IntermediateKey, KEY_FRESH_TIME, KEY_USABLE_TIME, KmsKeyCache, vault_key_version};
-    use crate::env::Monotonic;
-    use crate::registry::KeyName;
+    use quorate_base::env::Monotonic;
+    use quorate_registry::KeyName;
 
     const START: Monotonic = Monotonic(Duration::ZERO);
 

@@ -6,8 +6,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::env::UnixMillis;
-use crate::registry::{LockRule, Retention, RetentionMode};
+use quorate_base::env::UnixMillis;
+use quorate_registry::{LockRule, Retention, RetentionMode};
 
 use super::error::CatalogError;
 
@@ -105,8 +105,8 @@ fn is_enforced(retention: &Retention, bypass: Bypass, now: UnixMillis) -> bool {
 #[cfg(test)]
 mod tests {
     use super::{Bypass, LegalHold, ObjectLock};
-    use crate::env::UnixMillis;
-    use crate::registry::{LockRule, Retention, RetentionMode, RetentionPeriod};
+    use quorate_base::env::UnixMillis;
+    use quorate_registry::{LockRule, Retention, RetentionMode, RetentionPeriod};
 
     const NOW: UnixMillis = UnixMillis(1_000);
 

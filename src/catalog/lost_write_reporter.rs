@@ -8,11 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 
-use crate::env::{Monotonic, NextStep, Step, Worker};
-use crate::registry::{bucket_of, call_peer};
-use crate::replication::{ReplicaSet, ReplicationError, RowKey, TableId};
-use crate::store::{Batch, Family};
-use crate::types::NodeId;
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, log};
+use quorate_base::types::NodeId;
+use quorate_cluster::tables::{ReplicaSet, ReplicationError, RowKey, TableId};
+use quorate_registry::{bucket_of, call_peer};
+use quorate_store::{Batch, Family};
 
 use super::error::CatalogError;
 use super::lost_writes::{
@@ -43,13 +43,13 @@ impl Catalog {
     async fn report_and_sweep(&self, swept_at: &mut Monotonic) -> NextStep {
         let result = self.report_lost_writes().await;
         if let Err(error) = &result {
-            tracing::debug!(%error, "reporting lost writes failed and will be retried");
+            log::debug!(%error, "reporting lost writes failed and will be retried");
         }
         let now = self.coordinator.site().clock.monotonic();
         if now.since(*swept_at) >= SWEEP_INTERVAL {
             *swept_at = now;
             if let Err(error) = self.lost_writes.sweep().await {
-                tracing::warn!(%error, "failed to delete expired lost-write entries");
+                log::warn!(%error, "failed to delete expired lost-write entries");
             }
         }
         // Every pass rereads the pending entries, so the interval grows with their number.
@@ -72,7 +72,7 @@ impl Catalog {
             for UnreportedWrite { key, listed, lost } in page {
                 let result = self.report_lost_write(listed, lost, &mut unresponsive).await;
                 let is_done = result.unwrap_or_else(|error| {
-                    tracing::debug!(%error, "reporting a lost write failed and will be retried");
+                    log::debug!(%error, "reporting a lost write failed and will be retried");
                     false
                 });
                 match is_done {

@@ -18,13 +18,13 @@ use bytes::{Buf, Bytes, BytesMut};
 use prometheus::IntCounter;
 use serde::{Deserialize, Serialize};
 
-use crate::causality::{Dot, Stamp};
-use crate::codec::{Format, decode_format, encode_format};
-use crate::env::{UnixMillis, metrics};
-use crate::registry::RegistryCache;
-use crate::replication::{Change, NodeContext, Record, ReplicationError, RowKey, TableId};
-use crate::ring::Partition;
-use crate::store::{Batch, Family, KeyRange, RowUpdate, Rows, StoreError, Visit};
+use quorate_base::causality::{Dot, Stamp};
+use quorate_base::codec::{Format, decode_format, encode_format};
+use quorate_base::env::{UnixMillis, log, metrics};
+use quorate_base::ring::Partition;
+use quorate_cluster::tables::{Change, NodeContext, Record, ReplicationError, RowKey, TableId};
+use quorate_registry::RegistryCache;
+use quorate_store::{Batch, Family, KeyRange, RowUpdate, Rows, StoreError, Visit};
 
 use super::error::CatalogError;
 use super::rows::ObjectRow;
@@ -264,7 +264,7 @@ impl LostWrites {
         self.rows.meta().scan(Family::Conflicts, &range, &mut |key, value| {
             match decode_format::<LostWrite>(value) {
                 Ok(lost) => listed.push((Bytes::copy_from_slice(key), lost)),
-                Err(error) => tracing::warn!(%error, "skipped a corrupt lost-write entry"),
+                Err(error) => log::warn!(%error, "skipped a corrupt lost-write entry"),
             }
             Visit::Next
         })?;
@@ -386,13 +386,13 @@ mod tests {
         BATCH_ROWS, ConflictRow, LostWrite, LostWrites, UNREPORTED_PREFIX, after, encoded,
         unreported_key,
     };
-    use crate::causality::{Actor, Dot, HybridTime, Stamp};
-    use crate::env::{Clock, OsClock, OsEntropy, TokioTasks, UnixMillis};
-    use crate::registry::{RegistryCache, SecretBox};
-    use crate::replication::{NodeContext, RowKey, TableId};
-    use crate::ring::Partition;
-    use crate::store::{Batch, CommitLimits, Family, MetaOptions, RocksMeta, Rows};
-    use crate::types::NodeId;
+    use quorate_base::causality::{Actor, Dot, HybridTime, Stamp};
+    use quorate_base::env::{Clock, OsClock, OsEntropy, TokioTasks, UnixMillis};
+    use quorate_base::ring::Partition;
+    use quorate_base::types::NodeId;
+    use quorate_cluster::tables::{NodeContext, RowKey, TableId};
+    use quorate_registry::{RegistryCache, SecretBox};
+    use quorate_store::{Batch, CommitLimits, Family, MetaOptions, RocksMeta, Rows};
 
     fn conflict_row(routing: Vec<u8>, sort: Vec<u8>) -> ConflictRow {
         let row = RowKey { table: TableId::Objects, routing: routing.into(), sort: sort.into() };

@@ -4,13 +4,13 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::blob::ObjectName;
-use crate::causality::HybridTime;
-use crate::env::UnixMillis;
-use crate::registry::RegistryError;
-use crate::registry::settings::StorageAmount;
-use crate::replication::TableId;
-use crate::types::{BucketId, ExtentId};
+use quorate_base::causality::HybridTime;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::{BucketId, ExtentId};
+use quorate_blob::ObjectName;
+use quorate_cluster::tables::TableId;
+use quorate_registry::RegistryError;
+use quorate_registry::settings::StorageAmount;
 
 use super::error::CatalogError;
 use super::lost_writes::LostWrite;
@@ -23,7 +23,7 @@ use super::usage::{CountResult, CountedKeys, ShardUsage};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum CatalogRequest {
     /// Return the purge watermark of this partition. `bounds_changes` is the sender's
-    /// [`Splits::changes`](crate::ring::Splits::changes).
+    /// [`Splits::changes`](quorate_base::ring::Splits::changes).
     PurgeFloor {
         partition: u32,
         #[serde(default)]
@@ -92,7 +92,7 @@ pub(super) enum CatalogReply {
         extents: Vec<ExtentId>,
     },
     /// The response to [`CatalogRequest::LastKeys`].
-    LastKeys(crate::replication::LastKeys),
+    LastKeys(quorate_cluster::tables::LastKeys),
     /// The response to [`CatalogRequest::Backlogs`].
     Backlogs {
         backlogs: Vec<SubscriptionBacklog>,

@@ -1,10 +1,11 @@
 //! Data keys of encrypted objects. This module generates each data key, wraps it under a master
 //! key, unwraps it, and rewraps it after a key rotation.
 
-use crate::cipher::{CannotDecrypt, ObjectKey, SALT_BYTES, Salt, WrappingKey};
-use crate::registry::{BucketRecord, KeyName, NamedKey, Registry};
-use crate::replication::{Coordinator, Outcome};
-use crate::types::Key;
+use quorate_base::cipher::{CannotDecrypt, ObjectKey, SALT_BYTES, Salt, WrappingKey};
+use quorate_base::env::log;
+use quorate_base::types::Key;
+use quorate_cluster::tables::{Coordinator, Outcome};
+use quorate_registry::{BucketRecord, KeyName, NamedKey, Registry};
 
 use super::encryption::{Encryption, MasterKeyRef, NewEncryption};
 use super::encryption_error::EncryptionError;
@@ -161,7 +162,7 @@ impl Catalog {
         stored.data_key = original.data_key;
         if let Err(error) = self.rewrap_key(bucket, key, stored).await {
             // The earlier wrapping is still valid, and the next rewrap finds it.
-            tracing::debug!(%error, "failed to check a new object's master key for rotation");
+            log::debug!(%error, "failed to check a new object's master key for rotation");
         }
         stored.data_key = None;
     }

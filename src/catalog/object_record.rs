@@ -8,11 +8,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::causality::HybridTime;
-use crate::codec::decode_format;
-use crate::registry::BucketRecord;
-use crate::replication::{NewRow, ReadDetail, RowToChange, ServiceLevel, WriteReceipt, era_of};
-use crate::types::Key;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::decode_format;
+use quorate_base::types::Key;
+use quorate_cluster::tables::{
+    NewRow, ReadDetail, RowToChange, ServiceLevel, WriteReceipt, era_of,
+};
+use quorate_registry::BucketRecord;
 
 use super::change_recorder::Effect;
 use super::error::CatalogError;

@@ -1,4 +1,4 @@
-//! The origin of a bucket that is being imported, as the catalog sees it. `crate::import`
+//! The origin of a bucket that is being imported, as the catalog sees it. `quorate_sync::bucket_import`
 //! implements the access to the origin, and describes the design.
 //!
 //! A key is *vacant* if it has no object, no delete marker, and no deletion that the import's
@@ -16,10 +16,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 
-use crate::env::UnixMillis;
-use crate::registry::BucketRecord;
-use crate::registry::settings::{Purpose, StorageClass, Subscription, SubscriptionId, Tags};
-use crate::types::Key;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::Key;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{Purpose, StorageClass, Subscription, SubscriptionId, Tags};
 
 use super::checksum::{Checksum, split_by_compatibility};
 use super::error::CatalogError;

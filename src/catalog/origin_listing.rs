@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::codec::decode_format;
-use crate::registry::settings::Subscription;
-use crate::registry::{BucketRecord, shards};
-use crate::replication::{ScanEntry, ScanQuery, ScanVisibility, TableId};
-use crate::types::Key;
+use quorate_base::codec::decode_format;
+use quorate_base::types::Key;
+use quorate_cluster::tables::{ScanEntry, ScanQuery, ScanVisibility, TableId};
+use quorate_registry::settings::Subscription;
+use quorate_registry::{BucketRecord, shards};
 
 use super::error::CatalogError;
 use super::origin::{OriginEntry, OriginObject, OriginPage, OriginQuery, import_of, is_vacant};

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use crate::codec::decode_format;
-use crate::env::UnixMillis;
-use crate::registry::bucket_of;
-use crate::registry::settings::SubscriptionId;
-use crate::replication::{RowKey, TableId};
-use crate::store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
-use crate::types::BucketId;
+use quorate_base::codec::decode_format;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::BucketId;
+use quorate_cluster::tables::{RowKey, TableId};
+use quorate_registry::bucket_of;
+use quorate_registry::settings::SubscriptionId;
+use quorate_store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
 
 use super::rows::{OUTBOX_FORMAT, ObjectRow, Outbox, VersionRow};
 

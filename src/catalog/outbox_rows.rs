@@ -13,15 +13,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::blob::ObjectName;
-use crate::causality::HybridTime;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::probe;
-use crate::registry::BucketRecord;
-use crate::replication::{
+use quorate_base::causality::HybridTime;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::probe;
+use quorate_base::types::Key;
+use quorate_blob::ObjectName;
+use quorate_cluster::tables::{
     ChangeOutcome, NewRow, ReplicationError, RowKey, RowToChange, WriteReceipt, era_of,
 };
-use crate::types::Key;
+use quorate_registry::BucketRecord;
 
 use super::change_recorder::RecordError;
 use super::error::CatalogError;
@@ -173,7 +173,7 @@ impl Catalog {
 fn without_effect(error: CatalogError) -> CatalogError {
     match error {
         CatalogError::Unavailable { reason, .. } => {
-            CatalogError::Unavailable { outcome: crate::replication::Outcome::None, reason }
+            CatalogError::Unavailable { outcome: quorate_cluster::tables::Outcome::None, reason }
         }
         other => other,
     }

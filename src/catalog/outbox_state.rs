@@ -10,11 +10,11 @@ use prometheus::IntCounterVec;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::env::{UnixMillis, metrics};
-use crate::registry::settings::{Purpose, SubscriptionId};
-use crate::replication::{Change, RowKey};
-use crate::store::Batch;
-use crate::types::BucketId;
+use quorate_base::env::{UnixMillis, metrics};
+use quorate_base::types::BucketId;
+use quorate_cluster::tables::{Change, RowKey};
+use quorate_registry::settings::{Purpose, SubscriptionId};
+use quorate_store::Batch;
 
 use super::outbox_index::{LaneId, entries_of, outbox_in, replace_entries};
 
@@ -29,7 +29,7 @@ pub(super) static DROPPED: LazyLock<IntCounterVec> = LazyLock::new(|| {
     )
 });
 
-pub use crate::registry::OverflowPolicy;
+pub use quorate_registry::OverflowPolicy;
 
 /// The pending changes of one subscription.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

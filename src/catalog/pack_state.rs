@@ -8,8 +8,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::registry::settings::StorageAmount;
-use crate::types::{BucketId, ByteCount};
+use quorate_base::types::{BucketId, ByteCount};
+use quorate_registry::settings::StorageAmount;
 
 use super::rows::{BodyLocation, StoredObject};
 

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
-use crate::replication::{Coordinator, ScanEntry, ScanPage, ScanQuery};
-use crate::store::next_prefix;
+use quorate_cluster::tables::{Coordinator, ScanEntry, ScanPage, ScanQuery};
+use quorate_store::next_prefix;
 
 use super::error::CatalogError;
 

@@ -8,10 +8,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::env::{Clock, Monotonic};
-use crate::registry::OwnerId;
-use crate::registry::settings::StorageAmount;
-use crate::types::BucketId;
+use quorate_base::env::{Clock, Monotonic};
+use quorate_base::types::BucketId;
+use quorate_registry::OwnerId;
+use quorate_registry::settings::StorageAmount;
 
 /// The window within which completed writes are merged into one entry.
 const BATCH_WINDOW: Duration = Duration::from_millis(100);
@@ -126,7 +126,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::{StorageAmount, UsageEstimate};
-    use crate::env::Monotonic;
+    use quorate_base::env::Monotonic;
 
     #[test]
     fn admitted_write_counts_until_a_recount_includes_it() {

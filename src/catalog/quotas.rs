@@ -25,16 +25,16 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::env::{Monotonic, metrics, probe};
-use crate::membership::facts;
-use crate::registry::settings::{Quota, StorageAmount, Usage};
-use crate::registry::{BucketRecord, call_peer};
-use crate::types::NodeId;
+use quorate_base::env::{Monotonic, log, metrics, probe};
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::facts;
+use quorate_registry::settings::{Quota, StorageAmount, Usage};
+use quorate_registry::{BucketRecord, call_peer};
 
 use super::error::CatalogError;
 use super::messages::{CatalogReply, CatalogRequest};
 use super::quota_ledger::{QuotaLedger, QuotaReservation, QuotaScope};
-use super::segments::segments_of;
+use super::scan_ranges::segments_of;
 use super::service::Catalog;
 use super::usage::{CountResult, CountedKeys, ShardUsage};
 
@@ -211,7 +211,7 @@ impl Catalog {
             false => self.count_remote(node, segments, age_max).await,
         };
         let counted = counted.unwrap_or_else(|error| {
-            tracing::debug!(%node, %error, "usage query to a node failed");
+            log::debug!(%node, %error, "usage query to a node failed");
             Vec::new()
         });
         let counted = counted.into_iter().chain(std::iter::repeat(CountResult::Unknown));
@@ -249,7 +249,7 @@ impl Catalog {
 
     /// Returns a bucket's usage from counts that may be a few seconds old, and whether every shard
     /// was counted.
-    pub(crate) async fn recent_usage_of(&self, bucket: &Arc<BucketRecord>) -> (Usage, bool) {
+    pub async fn recent_usage_of(&self, bucket: &Arc<BucketRecord>) -> (Usage, bool) {
         let responses = self.query_usage(std::slice::from_ref(bucket), COUNT_AGE_MAX).await;
         let is_complete = responses.iter().all(|(_, counted)| counted.is_some());
         let usage = responses.into_iter().filter_map(|(_, counted)| Some(counted?.usage())).sum();

@@ -2,12 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::cipher::Salt;
-use crate::env::UnixMillis;
-use crate::registry::OwnerId;
-use crate::registry::settings::{Acl, StorageClass, Tags};
-use crate::replication::Version;
-use crate::types::{Key, UploadId};
+use quorate_base::cipher::Salt;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::{Key, UploadId};
+use quorate_cluster::tables::Version;
+use quorate_registry::OwnerId;
+use quorate_registry::settings::{Acl, StorageClass, Tags};
 
 use super::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, split_by_compatibility};
 use super::encryption::Encryption;

@@ -8,10 +8,10 @@ use std::sync::OnceLock;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::registry::bucket_of;
-use crate::registry::settings::{StorageAmount, StorageClass};
-use crate::ring::{LayoutVersion, ShardSegment};
-use crate::types::{BucketId, ByteCount, Code};
+use quorate_base::ring::{LayoutVersion, ShardSegment};
+use quorate_base::types::{BucketId, ByteCount, Code};
+use quorate_registry::bucket_of;
+use quorate_registry::settings::{StorageAmount, StorageClass};
 
 use super::encoding_policy::{ExtentForm, Mismatch};
 use super::rows::{BodyLocation, StoredObject};

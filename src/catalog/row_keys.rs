@@ -3,10 +3,10 @@
 
 use bytes::Bytes;
 
-use crate::blob::ObjectName;
-use crate::registry::{BucketRecord, routing_of};
-use crate::replication::{RowKey, TableId};
-use crate::types::{Key, UploadId};
+use quorate_base::types::{Key, UploadId};
+use quorate_blob::ObjectName;
+use quorate_cluster::tables::{RowKey, TableId};
+use quorate_registry::{BucketRecord, routing_of};
 
 /// The first byte of an upload's sort key. A part's sort key starts with [`PART_PREFIX`].
 const UPLOAD_PREFIX: u8 = 0;
@@ -160,10 +160,10 @@ mod tests {
         after_upload, parse_upload_key, parse_upload_or_part_key, part_row, upload_row,
         upload_sort, uploads_of_key, uploads_prefix,
     };
-    use crate::registry::BucketRecord;
-    use crate::replication::Level;
-    use crate::types::{Key, UploadId};
     use proptest::prelude::*;
+    use quorate_base::types::{Key, UploadId};
+    use quorate_cluster::tables::Level;
+    use quorate_registry::BucketRecord;
 
     fn key_strings() -> impl Strategy<Value = String> {
         prop::collection::vec(prop_oneof![Just('\0'), Just('a'), Just('b'), Just('/')], 1..5)

@@ -6,18 +6,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::blob::Blobs;
-use crate::causality::HybridTime;
-use crate::codec::{decode_format, encode_format};
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{Monotonic, deadline_in, probe};
-use crate::registry::{BucketRecord, Registry};
-use crate::replication::{
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::{decode_format, encode_format};
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{Monotonic, deadline_in, probe};
+use quorate_base::ring::Partition;
+use quorate_base::types::{ByteCount, with_names};
+use quorate_blob::Blobs;
+use quorate_cluster::tables::{
     ChangeOutcome, Coordinator, HeldBy, Level, NewRow, NewWrite, ReadDetail, Record,
     ReplicationError, RowKey, RowLocks, RowToChange, ServiceLevel, TableId, WriteReceipt,
 };
-use crate::ring::Partition;
-use crate::types::{ByteCount, with_names};
+use quorate_registry::{BucketRecord, Registry};
 
 use super::classes::StorageClasses;
 use super::error::CatalogError;

@@ -5,12 +5,12 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 
-use crate::registry::settings::{ChangeSource, SiteAccess, SubscriptionId};
-use crate::registry::{BucketRecord, shards};
-use crate::replication::{
+use quorate_base::types::{Key, UploadId};
+use quorate_cluster::tables::{
     NewRow, ReadDetail, RowKey, RowToChange, ScanEntry, ScanQuery, ScanVisibility, TableId, era_of,
 };
-use crate::types::{Key, UploadId};
+use quorate_registry::settings::{ChangeSource, SiteAccess, SubscriptionId};
+use quorate_registry::{BucketRecord, shards};
 
 use super::contents::BucketContents;
 use super::error::CatalogError;

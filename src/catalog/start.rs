@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::blob::{Blobs, ExtentRow};
-use crate::codec::{decode_message, encode_message};
-use crate::env::Worker;
-use crate::net::{HandlerError, Message};
-use crate::registry::Registry;
-use crate::replication::{Coordinator, Repair, Tables};
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::Worker;
+use quorate_blob::{Blobs, ExtentRow};
+use quorate_cluster::tables::{Coordinator, Repair, Tables};
+use quorate_network::net::{HandlerError, Message};
+use quorate_registry::Registry;
 
 use super::classes::StorageClasses;
 use super::gc::GcSettings;

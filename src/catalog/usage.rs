@@ -20,14 +20,14 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use crate::codec::decode_format;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{Monotonic, deadline_in, timeout_at};
-use crate::registry::settings::{OpenUploads, StorageAmount, Usage};
-use crate::replication::{Coordinator, Record, ReplicaSet, ReplicationError, TableId};
-use crate::ring::{Layout, ShardSegment};
-use crate::store::StoreError;
-use crate::types::UploadId;
+use quorate_base::codec::decode_format;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{Monotonic, deadline_in, log, timeout_at};
+use quorate_base::ring::{Layout, ShardSegment};
+use quorate_base::types::UploadId;
+use quorate_cluster::tables::{Coordinator, Record, ReplicaSet, ReplicationError, TableId};
+use quorate_registry::settings::{OpenUploads, StorageAmount, Usage};
+use quorate_store::StoreError;
 
 use super::error::CatalogError;
 use super::row_keys::parse_upload_or_part_key;
@@ -251,7 +251,7 @@ impl UsageCache {
             for (slot, keys) in task_slots {
                 if let Err(error) = slot.refresh(&task_coordinator, &keys, (age_max, divisor)).await
                 {
-                    tracing::warn!(%error, "failed to count the objects of an index shard");
+                    log::warn!(%error, "failed to count the objects of an index shard");
                 }
             }
             // The send fails if the request has stopped waiting.

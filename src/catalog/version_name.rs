@@ -6,39 +6,39 @@ use std::str::FromStr;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::blob::ObjectName;
-use crate::catalog::row_keys::{push_escaped, unescaped};
-use crate::replication::{RowKey, TableId};
+use crate::row_keys::{push_escaped, unescaped};
+use quorate_blob::ObjectName;
+use quorate_cluster::tables::{RowKey, TableId};
 
 /// The unique internal name of a version. A greater name denotes a newer version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct VersionName {
     /// The position among the key's versions.
     #[serde(rename = "o")]
-    pub(in crate::catalog) order: u64,
+    pub(crate) order: u64,
     /// A random number chosen by the writer.
     #[serde(rename = "s")]
-    pub(in crate::catalog) salt: u64,
+    pub(crate) salt: u64,
 }
 
 impl VersionName {
     /// The name of the object that existed before versioning was enabled.
-    pub(in crate::catalog) const FIRST: Self = Self { order: 0, salt: 0 };
+    pub(crate) const FIRST: Self = Self { order: 0, salt: 0 };
 
     /// Encodes the name as 16 bytes that sort in listing order, newest first.
-    pub(in crate::catalog) fn to_bytes(self) -> [u8; 16] {
+    pub(crate) fn to_bytes(self) -> [u8; 16] {
         (!((u128::from(self.order) << 64) | u128::from(self.salt))).to_be_bytes()
     }
 
     /// Decodes the result of [`VersionName::to_bytes`].
-    pub(in crate::catalog) fn from_bytes(bytes: [u8; 16]) -> Self {
+    pub(crate) fn from_bytes(bytes: [u8; 16]) -> Self {
         let both = !u128::from_be_bytes(bytes);
         // The casts select the two halves of the 128-bit number.
         Self { order: (both >> 64) as u64, salt: both as u64 }
     }
 
     /// Returns a lower bound on the HLC time at which the version was written.
-    pub(in crate::catalog) const fn not_before(self) -> u64 {
+    pub(crate) const fn not_before(self) -> u64 {
         self.order
     }
 }
@@ -88,27 +88,27 @@ impl FromStr for VersionId {
 }
 
 /// Returns the sort key prefix of all versions of a key.
-pub(in crate::catalog) fn versions_of_key(key: &[u8]) -> Bytes {
+pub(crate) fn versions_of_key(key: &[u8]) -> Bytes {
     let mut sort = versions_prefix(key).to_vec();
     sort.extend_from_slice(&[0, 1]);
     sort.into()
 }
 
 /// Returns the sort key prefix of all versions of the keys that start with `prefix`.
-pub(in crate::catalog) fn versions_prefix(prefix: &[u8]) -> Bytes {
+pub(crate) fn versions_prefix(prefix: &[u8]) -> Bytes {
     let mut sort = Vec::with_capacity(prefix.len() + 18);
     push_escaped(&mut sort, prefix);
     sort.into()
 }
 
 /// Returns the row key of a noncurrent version. It has the same routing key as its object.
-pub(in crate::catalog) fn version_row_of(object: &ObjectName, name: VersionName) -> RowKey {
+pub(crate) fn version_row_of(object: &ObjectName, name: VersionName) -> RowKey {
     let sort = [&versions_of_key(&object.sort)[..], &name.to_bytes()].concat().into();
     RowKey { table: TableId::Versions, routing: object.routing.clone(), sort }
 }
 
 /// Extracts the object key and the version name from a sort key.
-pub(in crate::catalog) fn parse_version_key(sort: &[u8]) -> Option<(Bytes, VersionName)> {
+pub(crate) fn parse_version_key(sort: &[u8]) -> Option<(Bytes, VersionName)> {
     let (rest, name) = sort.split_last_chunk::<16>()?;
     let escaped = rest.strip_suffix(&[0, 1])?;
     Some((unescaped(escaped).into(), VersionName::from_bytes(*name)))
@@ -117,8 +117,8 @@ pub(in crate::catalog) fn parse_version_key(sort: &[u8]) -> Option<(Bytes, Versi
 #[cfg(test)]
 mod tests {
     use super::{VersionId, VersionName, parse_version_key, version_row_of, versions_of_key};
-    use crate::blob::ObjectName;
     use proptest::prelude::*;
+    use quorate_blob::ObjectName;
 
     fn keys() -> impl Strategy<Value = Vec<u8>> {
         let byte = prop_oneof![Just(0_u8), Just(1), Just(b'a'), Just(b'/'), Just(0xff)];

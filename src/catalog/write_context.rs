@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::registry::settings::{ChangeSource, EventKind};
+use quorate_registry::settings::{ChangeSource, EventKind};
 
 use super::service::Catalog;
 

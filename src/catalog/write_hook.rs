@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::codec::decode_format;
-use crate::registry::RegistryCache;
-use crate::replication::{
+use quorate_base::codec::decode_format;
+use quorate_cluster::tables::{
     Change, DataPresence, NodeContext, ReplicationError, RowKey, TableId, WriteHook,
 };
-use crate::store::{Batch, Rows};
+use quorate_registry::RegistryCache;
+use quorate_store::{Batch, Rows};
 
 use super::gc::queue_garbage;
 use super::key_generation::KeyFences;
@@ -98,16 +98,16 @@ mod tests {
     use bytes::Bytes;
 
     use super::CatalogWriteHook;
-    use crate::catalog::key_generation::KeyGeneration;
-    use crate::catalog::values::{KvValue, RegisterRow};
-    use crate::causality::HybridTime;
-    use crate::codec::encode_format;
-    use crate::env::{OsClock, OsEntropy, TokioTasks};
-    use crate::registry::{KeyName, RegistryCache, SecretBox};
-    use crate::replication::{Change, NodeContext, RowKey, TableId};
-    use crate::ring::Partition;
-    use crate::store::{Batch, CommitLimits, MetaOptions, RocksMeta, Rows};
-    use crate::types::{BucketId, NodeId, OperationId};
+    use crate::key_generation::KeyGeneration;
+    use crate::values::{KvValue, RegisterRow};
+    use quorate_base::causality::HybridTime;
+    use quorate_base::codec::encode_format;
+    use quorate_base::env::{OsClock, OsEntropy, TokioTasks};
+    use quorate_base::ring::Partition;
+    use quorate_base::types::{BucketId, NodeId, OperationId};
+    use quorate_cluster::tables::{Change, NodeContext, RowKey, TableId};
+    use quorate_registry::{KeyName, RegistryCache, SecretBox};
+    use quorate_store::{Batch, CommitLimits, MetaOptions, RocksMeta, Rows};
 
     #[tokio::test]
     async fn a_value_under_a_generation_is_rejected_while_that_generation_is_fenced() {

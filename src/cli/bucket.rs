@@ -2,16 +2,16 @@
 
 use clap::Subcommand;
 
-use crate::admin::{
+use quorate_admin::admin_api::{
     BucketDetails, BucketInfo, BucketOverview, BucketReport, BucketSummary, CreateBucketRequest,
     OPERATOR_OWNER_ID, OwnerReport, SetBucketRequest, SetOwnerRequest,
 };
-use crate::client::encode_component;
-use crate::registry::settings::{
+use quorate_base::types::{ByteCount, counted};
+use quorate_cluster::tables::Level;
+use quorate_network::client::encode_component;
+use quorate_registry::settings::{
     AccessLogging, KvMode, LogKeyFormat, RateLimits, StorageAmount, StorageClass,
 };
-use crate::replication::Level;
-use crate::types::{ByteCount, counted};
 
 use super::OutputFormat;
 use super::client::AdminClient;

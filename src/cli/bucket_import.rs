@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Subcommand;
 
-use crate::admin::{CancelImportRequest, StartImportReport, StartImportRequest};
-use crate::client::encode_component;
-use crate::env::{Clock, OsClock};
-use crate::import::{CancelReport, ImportPhase, ImportStatus, PassCounts};
-use crate::types::{ByteCount, counted};
+use quorate_admin::admin_api::{CancelImportRequest, StartImportReport, StartImportRequest};
+use quorate_base::env::{Clock, OsClock};
+use quorate_base::types::{ByteCount, counted};
+use quorate_network::client::encode_component;
+use quorate_sync::bucket_import::{CancelReport, ImportPhase, ImportStatus, PassCounts};
 
 use super::OutputFormat;
 use super::bucket::parse_byte_limit;

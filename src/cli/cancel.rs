@@ -6,9 +6,9 @@ use std::io::{IsTerminal, Write};
 use anyhow::bail;
 use clap::Args;
 
-use crate::admin::{AdminError, ClusterStatus, CommitRequest, ErrorKind};
-use crate::membership::Liveness;
-use crate::topology::PlanReport;
+use quorate_admin::admin_api::{AdminError, ClusterStatus, CommitRequest, ErrorKind};
+use quorate_cluster::membership::Liveness;
+use quorate_topology::PlanReport;
 
 use super::OutputFormat;
 use super::client::AdminClient;

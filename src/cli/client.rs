@@ -9,12 +9,12 @@ use http::{Method, Uri};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::admin::AdminError;
-use crate::client::{
+use quorate_admin::admin_api::AdminError;
+use quorate_base::env::OsClock;
+use quorate_network::client::{
     Authorization, Client, ClientRequest, Endpoint, HttpResponse, TransportError, Trust,
 };
-use crate::env::OsClock;
-use crate::node::config::Secret;
+use quorate_node::config::Secret;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
-use crate::admin::{ClusterStatus, InitReport, InitRequest};
-use crate::env::{Clock, OsClock};
-use crate::membership::Liveness;
+use quorate_admin::admin_api::{ClusterStatus, InitReport, InitRequest};
+use quorate_base::env::{Clock, OsClock};
+use quorate_cluster::membership::Liveness;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -125,8 +125,8 @@ fn render_init_report(report: &InitReport) -> String {
 #[cfg(test)]
 mod tests {
     use super::render_init_report;
-    use crate::admin::InitReport;
-    use crate::types::ClusterId;
+    use quorate_admin::admin_api::InitReport;
+    use quorate_base::types::ClusterId;
 
     #[test]
     fn init_output_names_nodes_that_did_not_confirm_the_layout() {

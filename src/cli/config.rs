@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use anyhow::anyhow;
 use clap::Subcommand;
 
-use crate::node::config::{ConfigError, with_minio_env_file};
-use crate::node::preflight;
+use quorate_node::config::{ConfigError, with_minio_env_file};
+use quorate_node::preflight;
 
 use super::config_source::ConfigSource;
 use super::report::Report;

@@ -11,8 +11,8 @@ use clap::Args;
 use rustix::process::geteuid;
 use rustix::system::uname;
 
-use crate::env::OsEntropy;
-use crate::node::config::{
+use quorate_base::env::OsEntropy;
+use quorate_node::config::{
     CompletedConfig, Config, DirectoryChoice, FilelessMode, GeneratedSettings, InitialResources,
     MIGRATION_GUIDE, MinioVariables, RootCredential, Secret, StartingUser,
 };

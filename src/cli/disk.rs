@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
-use crate::admin::{DiskChange, DiskInfo, DisksReport};
-use crate::env::{Clock, OsClock};
-use crate::node::config::parse_duration;
-use crate::store::DiskCondition;
+use quorate_admin::admin_api::{DiskChange, DiskInfo, DisksReport};
+use quorate_base::env::{Clock, OsClock};
+use quorate_node::config::parse_duration;
+use quorate_store::DiskCondition;
 
 use super::OutputFormat;
 use super::client::AdminClient;

@@ -6,13 +6,13 @@ use std::time::Duration;
 use clap::Subcommand;
 use serde::Serialize;
 
-use crate::admin::{
+use quorate_admin::admin_api::{
     AdminError, BucketInfo, EncryptionChange, EncryptionReport, ErrorKind, KeyUsage,
     KeyUsageReport, RetireReport, RetireRequest, RewrapReport, RewrapRequest,
 };
-use crate::catalog::{Dependents, KeyGeneration, KeySource};
-use crate::registry::KeyName;
-use crate::types::counted;
+use quorate_base::types::counted;
+use quorate_catalog::{Dependents, KeyGeneration, KeySource};
+use quorate_registry::KeyName;
 
 use super::OutputFormat;
 use super::client::AdminClient;

@@ -8,8 +8,8 @@ use anyhow::{Context, bail};
 use http::Uri;
 use parking_lot::Mutex;
 
-use crate::client::{Endpoint, Trust};
-use crate::env::Monotonic;
+use quorate_base::env::Monotonic;
+use quorate_network::client::{Endpoint, Trust};
 
 use super::signing::SigningArgs;
 
@@ -103,7 +103,7 @@ mod tests {
     use std::time::Duration;
 
     use super::EndpointPool;
-    use crate::env::Monotonic;
+    use quorate_base::env::Monotonic;
 
     fn at(millis: u64) -> Monotonic {
         Monotonic(Duration::from_millis(millis))

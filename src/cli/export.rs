@@ -9,8 +9,8 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use serde_json::json;
 
-use crate::admin::{ExportRequest, RestoreReport, RestoreRequest};
-use crate::registry::{ExportFile, ExportProtection, OnConflict, RestoreAction};
+use quorate_admin::admin_api::{ExportRequest, RestoreReport, RestoreRequest};
+use quorate_registry::{ExportFile, ExportProtection, OnConflict, RestoreAction};
 
 use super::OutputFormat;
 use super::client::AdminClient;

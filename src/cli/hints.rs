@@ -1,7 +1,7 @@
 //! The `quorate hints` command, which shows pending hinted handoffs.
 
-use crate::admin::HintsReport;
-use crate::membership::Liveness;
+use quorate_admin::admin_api::HintsReport;
+use quorate_cluster::membership::Liveness;
 
 use super::OutputFormat;
 use super::client::AdminClient;

@@ -3,11 +3,11 @@
 
 use clap::Subcommand;
 
-use crate::admin::{
+use quorate_admin::admin_api::{
     BucketInfo, CreateKeyRequest, GrantRequest, KeyCreated, KeyReport, SetKeyRequest,
 };
-use crate::client::encode_component;
-use crate::registry::settings::{Right, Rights};
+use quorate_network::client::encode_component;
+use quorate_registry::settings::{Right, Rights};
 
 use super::OutputFormat;
 use super::bucket::QuotaArgs;

@@ -4,12 +4,12 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 
-use crate::admin::{ClusterStatus, CommitRequest};
-use crate::topology::{
+use quorate_admin::admin_api::{ClusterStatus, CommitRequest};
+use quorate_base::types::{ByteCount, Zone, counted};
+use quorate_topology::{
     DOUBLING_COMMAND, LayoutInfo, MemberPlan, PlanReport, RANGE_PLAN_DESCRIPTION, StageRequest,
     StagedChange, StagedInfo,
 };
-use crate::types::{ByteCount, Zone, counted};
 
 use super::OutputFormat;
 use super::cancel::{self, CancelArgs};
@@ -361,8 +361,10 @@ fn history(layout: &LayoutInfo) -> String {
 mod tests {
     use super::{describe_outcome, history, next_command, render, render_plan};
     use crate::cli::report::Exit;
-    use crate::topology::{CommitInfo, LayoutInfo, MemberInfo, MemberPlan, PlanReport, StagedInfo};
-    use crate::types::{ByteCount, NodeId, Zone};
+    use quorate_base::types::{ByteCount, NodeId, Zone};
+    use quorate_topology::{
+        CommitInfo, LayoutInfo, MemberInfo, MemberPlan, PlanReport, StagedInfo,
+    };
 
     fn member(number: u8) -> MemberInfo {
         MemberInfo {

@@ -2,8 +2,8 @@
 
 use clap::Subcommand;
 
-use crate::admin::LossReport;
-use crate::types::counted;
+use quorate_admin::admin_api::LossReport;
+use quorate_base::types::counted;
 
 use super::OutputFormat;
 use super::client::AdminClient;

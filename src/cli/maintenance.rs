@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::admin::MaintenanceRequest;
-use crate::membership::Liveness;
-use crate::node::config::parse_duration;
-use crate::topology::{HealingMember, HealingReport};
+use quorate_admin::admin_api::MaintenanceRequest;
+use quorate_cluster::membership::Liveness;
+use quorate_node::config::parse_duration;
+use quorate_topology::{HealingMember, HealingReport};
 
 use super::OutputFormat;
 use super::client::AdminClient;

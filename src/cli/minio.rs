@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use anyhow::bail;
 use clap::Args;
 
-use crate::node::config::MIGRATION_GUIDE;
+use quorate_base::env::log;
+use quorate_node::config::MIGRATION_GUIDE;
 
 use super::config_source::ConfigSource;
 
@@ -88,13 +89,13 @@ impl MinioFlags {
     /// Logs a warning for the flags that have no effect.
     pub(super) fn warn_about_ignored_flags(&self) {
         if self.console_address.is_some() {
-            tracing::warn!(
+            log::warn!(
                 "ignored --console-address; the console is served at admin.listen and \
                  console.tls_listen"
             );
         }
         if self.compat || !self.tuning.is_empty() {
-            tracing::warn!("ignored MinIO's flags for timeouts, buffers and compatibility");
+            log::warn!("ignored MinIO's flags for timeouts, buffers and compatibility");
         }
     }
 }

@@ -65,9 +65,9 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-use crate::admin::AdminError;
-use crate::node::config::Secret;
-use crate::types::with_causes;
+use quorate_admin::admin_api::AdminError;
+use quorate_base::types::with_causes;
+use quorate_node::config::Secret;
 
 use client::AdminClient;
 use config_source::{ConfigSource, local_url};

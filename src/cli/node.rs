@@ -6,9 +6,11 @@ use std::io::{IsTerminal, Write};
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 
-use crate::admin::{AdminError, ClusterStatus, CommitRequest, ErrorKind, RebuildApproval};
-use crate::membership::Liveness;
-use crate::topology::{LayoutInfo, PlanReport, StageRequest};
+use quorate_admin::admin_api::{
+    AdminError, ClusterStatus, CommitRequest, ErrorKind, RebuildApproval,
+};
+use quorate_cluster::membership::Liveness;
+use quorate_topology::{LayoutInfo, PlanReport, StageRequest};
 
 use super::OutputFormat;
 use super::client::AdminClient;

@@ -2,9 +2,9 @@
 
 use clap::Subcommand;
 
-use crate::admin::{BytesReport, ExtentReplica, HistoryReport, WriteInfo};
-use crate::client::encode_component;
-use crate::types::counted;
+use quorate_admin::admin_api::{BytesReport, ExtentReplica, HistoryReport, WriteInfo};
+use quorate_base::types::counted;
+use quorate_network::client::encode_component;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -147,7 +147,9 @@ fn describe_write(write: &WriteInfo) -> String {
 #[cfg(test)]
 mod tests {
     use super::{render_bytes, render_history};
-    use crate::admin::{BytesReport, ExtentInfo, ExtentReplica, HistoryReport, WriteInfo};
+    use quorate_admin::admin_api::{
+        BytesReport, ExtentInfo, ExtentReplica, HistoryReport, WriteInfo,
+    };
 
     #[test]
     fn output_shows_the_fragment_on_each_node() {

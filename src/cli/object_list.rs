@@ -2,10 +2,10 @@
 
 use clap::Args;
 
-use crate::admin::{ListedObject, ObjectList, ObjectPart};
-use crate::blob::Availability;
-use crate::client::encode_component;
-use crate::types::counted;
+use quorate_admin::admin_api::{ListedObject, ObjectList, ObjectPart};
+use quorate_base::types::counted;
+use quorate_blob::Availability;
+use quorate_network::client::encode_component;
 
 use super::OutputFormat;
 use super::client::AdminClient;

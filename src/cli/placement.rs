@@ -7,10 +7,10 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::{Args, Subcommand, ValueEnum};
 
-use crate::client::encode_component;
-use crate::node::config::parse_duration;
-use crate::registry::settings::PlacementMode;
-use crate::sites::{
+use quorate_network::client::encode_component;
+use quorate_node::config::parse_duration;
+use quorate_registry::settings::PlacementMode;
+use quorate_sync::sites::{
     BucketPlacement, ConflictReport, CopiesReport, CopyState, FailoverReport, FailoverRequest,
     SetPlacementRequest, SwitchReport, SwitchRequest, VerifyCopiesRequest,
 };

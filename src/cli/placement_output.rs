@@ -5,10 +5,10 @@ use std::net::IpAddr;
 
 use http::Uri;
 
-use crate::sites::{
+use quorate_base::types::{ByteCount, counted};
+use quorate_sync::sites::{
     BucketPlacement, ConflictReport, CopiesReport, CopyState, CopyStatus, FailoverReport,
 };
-use crate::types::{ByteCount, counted};
 
 use super::table::{Table, format_duration, format_time, or_dash};
 

@@ -1,6 +1,6 @@
 //! The rate limit flags of `quorate key set` and `quorate bucket set`.
 
-use crate::registry::settings::{RateLimits, RateLimitsChange};
+use quorate_registry::settings::{RateLimits, RateLimitsChange};
 
 use super::bucket::{parse_byte_limit, parse_count_limit};
 

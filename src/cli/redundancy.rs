@@ -1,7 +1,7 @@
 //! The part of `quorate bucket info` that shows the failures that a bucket survives.
 
-use crate::admin::{BucketRedundancy, Survival, Tolerance};
-use crate::types::counted;
+use quorate_admin::admin_api::{BucketRedundancy, Survival, Tolerance};
+use quorate_base::types::counted;
 
 use super::table::Table;
 

@@ -1,7 +1,7 @@
 //! Re-encoding progress, shown as part of `quorate transfers`.
 
-use crate::topology::Transfers;
-use crate::types::{ByteCount, ReencodingProgress, counted};
+use quorate_base::types::{ByteCount, ReencodingProgress, counted};
+use quorate_topology::Transfers;
 
 fn nodes(transfers: &Transfers) -> impl Iterator<Item = (&str, &ReencodingProgress)> {
     let nodes = transfers.nodes.iter();

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use crate::admin::{RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun};
-use crate::env::{Clock, Monotonic, OsClock};
-use crate::types::{ByteCount, counted};
+use quorate_admin::admin_api::{RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun};
+use quorate_base::env::{Clock, Monotonic, OsClock};
+use quorate_base::types::{ByteCount, counted};
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -50,7 +50,7 @@ pub(super) struct StartArgs {
     #[arg(long, conflicts_with = "partition")]
     wait: bool,
     /// Maximum time to wait, such as 10m [default: until repair finishes or stops making progress]
-    #[arg(long, requires = "wait", value_parser = crate::node::config::parse_duration)]
+    #[arg(long, requires = "wait", value_parser = quorate_node::config::parse_duration)]
     timeout: Option<Duration>,
 }
 
@@ -335,9 +335,11 @@ mod tests {
         BUSY_STALL_TIMEOUT, IDLE_STALL_TIMEOUT, STALL_TIMEOUT, StallDetector, describe_unverified,
         progress_line, render,
     };
-    use crate::admin::{Redundancy, RepairNode, RepairReport, RepairRun, UnverifiedPartition};
-    use crate::env::Monotonic;
-    use crate::types::NodeId;
+    use quorate_admin::admin_api::{
+        Redundancy, RepairNode, RepairReport, RepairRun, UnverifiedPartition,
+    };
+    use quorate_base::env::Monotonic;
+    use quorate_base::types::NodeId;
 
     fn report() -> RepairReport {
         RepairReport {

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
-use crate::bucket_replication::{
+use quorate_base::env::{Clock as _, OsClock};
+use quorate_base::types::counted;
+use quorate_network::client::encode_component;
+use quorate_sync::bucket_replication::{
     ReplicaComparison, ReplicaMismatch, ReplicaVerification, ReplicationMode, ReplicationReport,
     ReplicationState, ResyncRequest, VerifyReplicasRequest,
 };
-use crate::client::encode_component;
-use crate::env::{Clock as _, OsClock};
-use crate::types::counted;
 
 use super::OutputFormat;
 use super::client::AdminClient;

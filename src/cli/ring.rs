@@ -3,9 +3,9 @@
 
 use clap::Args;
 
-use crate::admin::{Location, ReplicaContent, RingReport, Role};
-use crate::client::encode_component;
-use crate::membership::Liveness;
+use quorate_admin::admin_api::{Location, ReplicaContent, RingReport, Role};
+use quorate_cluster::membership::Liveness;
+use quorate_network::client::encode_component;
 
 use super::OutputFormat;
 use super::client::AdminClient;

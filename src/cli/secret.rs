@@ -5,8 +5,10 @@ use std::io::Write;
 
 use clap::Subcommand;
 
-use crate::admin::{CREDENTIALS_SEALED, ClusterStatus, RotationStage, SecretChange, SecretReport};
-use crate::registry::{EncryptedRowSet, SecretState};
+use quorate_admin::admin_api::{
+    CREDENTIALS_SEALED, ClusterStatus, RotationStage, SecretChange, SecretReport,
+};
+use quorate_registry::{EncryptedRowSet, SecretState};
 
 use super::OutputFormat;
 use super::client::AdminClient;

@@ -10,12 +10,12 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tracing_subscriber::EnvFilter;
 
-use crate::env::{BulkThreads, Tasks};
-use crate::node::config::{
+use quorate_base::env::{BulkThreads, Tasks, log};
+use quorate_node::config::{
     Config, FilelessMode, GeneratedSettings, Log, LogFormat, MinioVariables, RootCredential,
     ignored_minio_variables,
 };
-use crate::node::{EmptyDirectory, ServeOptions};
+use quorate_node::{EmptyDirectory, ServeOptions};
 
 use super::config::relevant_variables;
 use super::config_source::{
@@ -78,13 +78,13 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
     let ignored =
         ignored_minio_variables(relevant_variables(std::env::vars_os())?.map(|(name, _)| name));
     if !ignored.is_empty() {
-        tracing::warn!("ignored unsupported MinIO environment variables: {}", ignored.join(", "));
+        log::warn!("ignored unsupported MinIO environment variables: {}", ignored.join(", "));
     }
     args.minio.warn_about_ignored_flags();
     if initial_resources.encrypts_all
         && generated.as_ref().is_some_and(GeneratedSettings::has_secret)
     {
-        tracing::warn!(
+        log::warn!(
             "generated a cluster secret and stored it in the data directory, so anyone who can \
              read the volume can decrypt the objects; set QUORATE_CLUSTER__SECRET instead"
         );
@@ -113,7 +113,7 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
     let mut hangup = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     tokio::select! {
         biased;
-        result = Box::pin(crate::node::serve_with_webhooks(options, webhooks)) => result?,
+        result = Box::pin(quorate_node::serve_with_webhooks(options, webhooks)) => result?,
         failed = startup_message.print_when_ready(is_ready) => failed.map(|never| match never {})?,
         // A development node exits when its terminal closes, like any foreground process.
         Some(()) = hangup.recv(), if is_dev => {}
@@ -165,11 +165,11 @@ impl StartupMessage {
                         .write_all(text.as_bytes())
                         .context("cannot write to stdout")?;
                 }
-                Some(root) if !root.is_given => tracing::info!(
+                Some(root) if !root.is_given => log::info!(
                     "ready: S3 is at {s3}; run 'quorate env' to print the credentials (in a \
                      container: docker exec NAME quorate env)"
                 ),
-                _ => tracing::info!("ready: S3 is at {s3}"),
+                _ => log::info!("ready: S3 is at {s3}"),
             }
         }
         std::future::pending().await

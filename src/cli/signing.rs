@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::client::{Authorization, Credentials, Signer, Trust};
+use quorate_network::client::{Authorization, Credentials, Signer, Trust};
 
 use super::value_parsers;
 

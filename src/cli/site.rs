@@ -7,9 +7,9 @@ use anyhow::{Context, bail};
 use clap::{ArgGroup, Args, Subcommand};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::admin::{PromoteSiteRequest, SetSiteRequest, SiteInvitation};
-use crate::node::config::Secret;
-use crate::sites::{AddSite, SiteAddress, SiteReport, SitesReport};
+use quorate_admin::admin_api::{PromoteSiteRequest, SetSiteRequest, SiteInvitation};
+use quorate_node::config::Secret;
+use quorate_sync::sites::{AddSite, SiteAddress, SiteReport, SitesReport};
 
 use super::OutputFormat;
 use super::client::AdminClient;

@@ -1,10 +1,10 @@
 //! The `quorate status` command, which shows cluster health, the nodes and the suggested next step.
 
-use crate::admin::{
+use quorate_admin::admin_api::{
     ClusterStatus, DiskState, HealthLevel, MemberState, NodeStatus, RebuildProgress,
 };
-use crate::membership::Liveness;
-use crate::topology::{HealingMember, HealingReport};
+use quorate_cluster::membership::Liveness;
+use quorate_topology::{HealingMember, HealingReport};
 
 use super::OutputFormat;
 use super::client::AdminClient;

@@ -3,7 +3,7 @@
 use time::OffsetDateTime;
 use time::macros::format_description;
 
-use crate::types::counted;
+use quorate_base::types::counted;
 
 /// Text table with a header row and aligned columns.
 pub(super) struct Table {

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 
-use crate::admin::{TargetInfo, TargetRequest, TargetTest};
-use crate::client::encode_component;
-use crate::registry::{OverflowPolicy, PayloadFormat, TargetKind};
-use crate::types::decode_text;
+use quorate_admin::admin_api::{TargetInfo, TargetRequest, TargetTest};
+use quorate_base::types::decode_text;
+use quorate_network::client::encode_component;
+use quorate_registry::{OverflowPolicy, PayloadFormat, TargetKind};
 
 use super::OutputFormat;
 use super::client::AdminClient;

@@ -3,14 +3,14 @@
 use clap::{CommandFactory, Parser};
 
 use super::{Cli, Command, OutputFormat, next_step, ring, status, workers};
-use crate::admin::{
+use quorate_admin::admin_api::{
     AdminError, ClusterStatus, DiskState, ErrorKind, Finding, Health, HealthLevel, LastStepInfo,
     Location, MemberState, NodeStatus, Replica, ReplicaContent, RingNode, RingReport, Role,
     WithoutQuorum, WorkerActivity, WorkerInfo, WorkersReport,
 };
-use crate::membership::Liveness;
-use crate::replication::Level;
-use crate::types::{ByteCount, ClusterId, NodeId, Zone};
+use quorate_base::types::{ByteCount, ClusterId, NodeId, Zone};
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::Level;
 
 fn parse(line: &str) -> Result<Cli, clap::Error> {
     Cli::try_parse_from(line.split_whitespace())

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::env::{Clock, Monotonic, OsClock};
-use crate::topology::{
+use quorate_base::env::{Clock, Monotonic, OsClock};
+use quorate_base::types::ByteCount;
+use quorate_topology::{
     NodeTransfer, PlanProgress, RANGE_PLAN_DESCRIPTION, TransferProgress, Transfers,
 };
-use crate::types::ByteCount;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -39,7 +39,7 @@ pub(super) struct WaitArgs {
     #[arg(long)]
     pub(super) wait: bool,
     /// Maximum time to wait, such as 2h; exit code 3 on timeout [default: no limit]
-    #[arg(long, requires = "wait", value_parser = crate::node::config::parse_duration)]
+    #[arg(long, requires = "wait", value_parser = quorate_node::config::parse_duration)]
     timeout: Option<Duration>,
 }
 
@@ -273,8 +273,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::render;
-    use crate::topology::{NodeTransfer, PlanProgress, TransferProgress, Transfers};
-    use crate::types::ByteCount;
+    use quorate_base::types::ByteCount;
+    use quorate_topology::{NodeTransfer, PlanProgress, TransferProgress, Transfers};
 
     fn moving() -> Transfers {
         let joining = TransferProgress {

@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 use std::path::PathBuf;
 
-use crate::types::trim_value;
+use quorate_base::types::trim_value;
 
 /// Parses a string.
 pub(super) fn text(value: &str) -> Result<String, Infallible> {

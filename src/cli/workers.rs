@@ -1,7 +1,7 @@
 //! The `quorate workers` command, which lists a node's background workers.
 
-use crate::admin::{WorkerActivity, WorkerInfo, WorkersReport};
-use crate::types::{ByteCount, counted};
+use quorate_admin::admin_api::{WorkerActivity, WorkerInfo, WorkersReport};
+use quorate_base::types::{ByteCount, counted};
 
 use super::OutputFormat;
 use super::client::AdminClient;

@@ -23,6 +23,7 @@ use futures_util::future::join_all;
 use rustix::system::uname;
 
 use super::config::{Config, HostPort};
+use quorate_base::env::log;
 
 /// Returns the address to advertise and the addresses of the configured peers that could be
 /// resolved. `previous` is the address that the node advertised in its previous run.
@@ -40,7 +41,7 @@ pub(super) async fn resolve_addresses(
         match lookup {
             Ok(address) => peers.push(address),
             // An unresolvable peer must not prevent this node from starting.
-            Err(error) => tracing::warn!(%peer, %error, "failed to resolve a configured peer"),
+            Err(error) => log::warn!(%peer, %error, "failed to resolve a configured peer"),
         }
     }
     let local = match &config.peer.advertise {
@@ -48,7 +49,7 @@ pub(super) async fn resolve_addresses(
             (Err(error), Some(previous))
                 if error.is::<std::io::Error>() && previous.port() == host.port =>
             {
-                tracing::warn!(%host, %previous, %error, "failed to resolve peer.advertise; reused the previous address");
+                log::warn!(%host, %previous, %error, "failed to resolve peer.advertise; reused the previous address");
                 previous
             }
             (found, _) => found?,
@@ -142,7 +143,7 @@ mod tests {
     use std::net::{IpAddr, SocketAddr};
 
     use super::{is_unreachable_loopback, resolve, resolve_addresses, supports_family};
-    use crate::node::config::Config;
+    use crate::config::Config;
 
     #[test]
     fn address_is_usable_only_if_the_peer_port_supports_its_family() {

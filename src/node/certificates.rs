@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use tokio::signal::unix::Signal;
 
-use crate::env::{Clock, Tasks, blocking};
-use crate::http::{Tls, TlsError};
+use quorate_base::env::{Clock, Tasks, blocking, log};
+use quorate_network::http::{Tls, TlsError};
 
 use super::config::Config;
 
@@ -56,13 +56,13 @@ pub(super) async fn watch_for_renewal(
         let Some(current) = current.clone() else { continue };
         let config = Arc::clone(&config);
         match blocking(&tasks, move || reload(&config, &current)).await {
-            Some(Ok(true)) => tracing::info!("loaded a new TLS certificate for new connections"),
+            Some(Ok(true)) => log::info!("loaded a new TLS certificate for new connections"),
             Some(Ok(false)) if is_requested => {
-                tracing::info!("reloaded the TLS certificate; it has not changed")
+                log::info!("reloaded the TLS certificate; it has not changed")
             }
             Some(Ok(false)) => {}
             Some(Err(error)) => {
-                tracing::error!(%error, "failed to reload the TLS certificate; kept the previous certificate");
+                log::error!(%error, "failed to reload the TLS certificate; kept the previous certificate");
             }
             None => return,
         }
@@ -72,7 +72,7 @@ pub(super) async fn watch_for_renewal(
 #[cfg(test)]
 mod tests {
     use super::{open, reload};
-    use crate::node::config::Config;
+    use crate::config::Config;
 
     #[test]
     fn renewed_certificate_is_loaded_and_invalid_one_is_ignored() {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use axum::extract::Request;
 use futures_util::FutureExt;
 
-use crate::audit::Recorder;
-use crate::console::{Api, Console, ConsoleConfig, S3Ports};
-use crate::federation::Federation;
-use crate::membership::AgreedClock;
+use quorate_access::audit::Recorder;
+use quorate_access::identity_providers::Federation;
+use quorate_admin::console::{Api, Console, ConsoleConfig, S3Ports};
+use quorate_cluster::membership::AgreedClock;
 
 use super::config::Config;
 use super::start::Node;

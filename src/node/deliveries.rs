@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use crate::bucket_replication::{Replicator, backfill_worker};
-use crate::catalog::{BacklogLimit, Delivery, DeliveryError, DeliveryRequest};
-use crate::client::outbound::HyperConnector;
-use crate::registry::settings::Purpose;
+use quorate_catalog::{BacklogLimit, Delivery, DeliveryError, DeliveryRequest};
+use quorate_network::client::outbound::HyperConnector;
+use quorate_registry::settings::Purpose;
+use quorate_sync::bucket_replication::{Replicator, backfill_worker};
 
 use super::start::Node;
 

@@ -19,9 +19,9 @@ use futures_util::future::join_all;
 use prometheus::{IntCounterVec, IntGauge};
 use tokio::sync::mpsc;
 
-use crate::env::{Monotonic, deadline_in, metrics};
-use crate::membership::{ChitchatGossip, Liveness};
-use crate::types::NodeId;
+use quorate_base::env::{Monotonic, deadline_in, metrics};
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::{ChitchatGossip, Liveness};
 
 use super::addresses::preferred_address;
 use super::config::{Config, HostPort};

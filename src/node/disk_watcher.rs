@@ -19,11 +19,11 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use prometheus::IntGauge;
 
-use crate::admin::DiskState;
-use crate::env::metrics::gauge;
-use crate::env::{NextStep, Step, Worker};
-use crate::membership::{Liveness, PeerState, facts};
-use crate::store::{DiskSpace, StoreError};
+use quorate_admin::admin_api::DiskState;
+use quorate_base::env::metrics::gauge;
+use quorate_base::env::{NextStep, Step, Worker, log};
+use quorate_cluster::membership::{Liveness, PeerState, facts};
+use quorate_store::{DiskSpace, StoreError};
 
 use super::full_disk_detector::{FullDiskDetector, Usage};
 use super::start::Node;
@@ -155,9 +155,9 @@ fn record_state_change(state: DiskState) {
     match state {
         // The code that rejects client writes already logs a full disk.
         DiskState::Ok | DiskState::Full => {}
-        DiskState::NearFull => tracing::warn!("free disk space fell below 10%"),
+        DiskState::NearFull => log::warn!("free disk space fell below 10%"),
         DiskState::Stopped => {
-            tracing::error!("disk stopped; this node rejects writes until it is restarted")
+            log::error!("disk stopped; this node rejects writes until it is restarted")
         }
     }
 }
@@ -167,10 +167,10 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::{classify, published_disk_state};
-    use crate::admin::DiskState;
-    use crate::membership::{Liveness, PeerState};
-    use crate::store::{DiskSpace, StoreError};
-    use crate::types::NodeId;
+    use quorate_admin::admin_api::DiskState;
+    use quorate_base::types::NodeId;
+    use quorate_cluster::membership::{Liveness, PeerState};
+    use quorate_store::{DiskSpace, StoreError};
 
     #[test]
     fn failed_disk_is_stopped_regardless_of_free_space() {

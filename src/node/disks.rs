@@ -12,9 +12,10 @@ use std::sync::LazyLock;
 
 use prometheus::IntGaugeVec;
 
-use crate::env::metrics::gauges;
-use crate::store::{DiskCondition, DiskDetails, DiskDirectories};
-use crate::types::ByteCount;
+use quorate_base::env::log;
+use quorate_base::env::metrics::gauges;
+use quorate_base::types::ByteCount;
+use quorate_store::{DiskCondition, DiskDetails, DiskDirectories};
 
 use super::admin::health::disks::worst_disk_gossip_value;
 use super::config::Node as NodeConfig;
@@ -108,7 +109,7 @@ impl Node {
     pub(super) fn warn_if_capacity_exceeds_disks(&self) {
         if let Some(total) = self.disks_below_capacity() {
             let capacity = self.capacity();
-            tracing::warn!("the capacity of {capacity} exceeds the total disk size of {total}");
+            log::warn!("the capacity of {capacity} exceeds the total disk size of {total}");
         }
     }
 

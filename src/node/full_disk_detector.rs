@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::env::Monotonic;
+use quorate_base::env::Monotonic;
 
 /// A rejection is forgotten after this time, because later objects may be small enough.
 const REJECTION_LIFETIME: Duration = Duration::from_secs(300);
@@ -64,7 +64,7 @@ mod tests {
     use std::time::Duration;
 
     use super::{FullDiskDetector, Usage};
-    use crate::env::Monotonic;
+    use quorate_base::env::Monotonic;
 
     /// Returns whether 96 MiB of disk space counts as full after the observations. Each observation
     /// holds whether a write was rejected, the occupied MiB and the time in seconds.

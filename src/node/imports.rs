@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::admin::Finding;
-use crate::client::outbound::HyperConnector;
-use crate::import::Importer;
+use quorate_admin::admin_api::Finding;
+use quorate_network::client::outbound::HyperConnector;
+use quorate_sync::bucket_import::Importer;
 
 use super::admin::health::codes::HealthCode;
 use super::start::Node;

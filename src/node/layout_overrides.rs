@@ -3,8 +3,9 @@
 //! `node.zone` and `node.capacity` are copied into the layout when a node becomes a member. If the
 //! configuration changes later, the layout takes precedence, and the node logs the difference.
 
-use crate::ring::Member;
-use crate::types::ByteCount;
+use quorate_base::env::log;
+use quorate_base::ring::Member;
+use quorate_base::types::ByteCount;
 
 use super::config::Node as NodeConfig;
 use super::start::StoredState;
@@ -15,7 +16,7 @@ pub(super) fn warn_about_overrides(configured: &NodeConfig, stored_state: &Store
     let member = layout.as_ref().and_then(|layout| layout.member(stored_state.identity.node));
     for warning in member.map(|member| overridden_settings(configured, member)).unwrap_or_default()
     {
-        tracing::warn!("{warning}");
+        log::warn!("{warning}");
     }
 }
 
@@ -44,9 +45,9 @@ fn overridden_settings(configured: &NodeConfig, member: &Member) -> Vec<String> 
 #[cfg(test)]
 mod tests {
     use super::overridden_settings;
-    use crate::node::config::Node;
-    use crate::ring::{Capacity, Member};
-    use crate::types::{ByteCount, NodeId, Zone};
+    use crate::config::Node;
+    use quorate_base::ring::{Capacity, Member};
+    use quorate_base::types::{ByteCount, NodeId, Zone};
 
     fn member(number: u8) -> Member {
         Member {

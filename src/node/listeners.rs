@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use axum::body::Body;
 use http::{Request, Response};
 
-use crate::audit::{Api, Recorder};
-use crate::http::{Environment, Limits, Listener, Server, Tls};
+use quorate_access::audit::{Api, Recorder};
+use quorate_network::http::{Environment, Limits, Listener, Server, Tls};
 
 /// The listeners that are open, and the settings for the next one.
 pub(super) struct HttpListeners {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::system::sysinfo;
 
-use crate::types::ByteCount;
+use quorate_base::types::ByteCount;
 
 /// The cache gets the available memory divided by this number. The share is small because several
 /// nodes and other programs may run on one machine.
@@ -61,7 +61,7 @@ mod tests {
     use std::path::Path;
 
     use super::{cache_size, limit_files};
-    use crate::types::ByteCount;
+    use quorate_base::types::ByteCount;
 
     #[test]
     fn limit_files_cover_services_and_containers() {

@@ -7,13 +7,13 @@ use std::sync::LazyLock;
 use prometheus::{IntGauge, IntGaugeVec};
 use tikv_jemalloc_ctl::{epoch, stats};
 
-use crate::env::metrics::{gauge, gauges};
-use crate::membership::{Liveness, PeerState};
-use crate::registry::Registry;
-use crate::registry::iam::IdentityKind;
-use crate::ring::Layout;
-use crate::store::{DiskSpace, MetaStats, SegmentStats};
-use crate::topology::TransferProgress;
+use quorate_base::env::metrics::{gauge, gauges};
+use quorate_base::ring::Layout;
+use quorate_cluster::membership::{Liveness, PeerState};
+use quorate_registry::Registry;
+use quorate_registry::identities::IdentityKind;
+use quorate_store::{DiskSpace, MetaStats, SegmentStats};
+use quorate_topology::TransferProgress;
 
 use super::admin::health::availability::{NodeAbility, QuorumAvailability};
 use super::quorum::ability;
@@ -216,10 +216,10 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::{ability, count_members_down};
-    use crate::membership::{Liveness, PeerState};
-    use crate::node::admin::health::availability::{NodeAbility, QuorumRequirements, availability};
-    use crate::ring::{Capacity, Layout, Member, PartitionCount};
-    use crate::types::{ClusterId, NodeId, Zone};
+    use crate::admin::health::availability::{NodeAbility, QuorumRequirements, availability};
+    use quorate_base::ring::{Capacity, Layout, Member, PartitionCount};
+    use quorate_base::types::{ClusterId, NodeId, Zone};
+    use quorate_cluster::membership::{Liveness, PeerState};
 
     fn node(number: u8) -> NodeId {
         NodeId::from_bytes([number; 16])

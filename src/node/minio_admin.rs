@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use crate::env::Clock;
-use crate::membership::Liveness;
-use crate::minio_admin::{
+use quorate_admin::minio_admin::{
     ClusterSummary, ClusterView, MinioAdminConfig, MinioAdminFrontend, NodeSummary,
 };
-use crate::replication::Level;
+use quorate_base::env::Clock;
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::Level;
 
 use super::config::Config;
 use super::start::Node;

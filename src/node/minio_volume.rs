@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::membership::IDENTITY_FILE;
+use quorate_cluster::membership::IDENTITY_FILE;
 
 use super::config::{Fault, MIGRATION_GUIDE, Node};
 

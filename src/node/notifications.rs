@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::client::outbound::HyperConnector;
-use crate::events::Notifier;
-use crate::registry::{RegistryError, Target, TargetError, TargetKind};
+use quorate_base::env::log;
+use quorate_network::client::outbound::HyperConnector;
+use quorate_registry::{RegistryError, Target, TargetError, TargetKind};
+use quorate_sync::events::Notifier;
 
 use super::brokers::Brokers;
 use super::config::Config;
@@ -43,10 +44,10 @@ impl Node {
                 None => Box::pin(registry.add_target(wanted.clone())).await,
             };
             match result {
-                Ok(_) => tracing::info!(name, "stored a webhook from the MINIO_NOTIFY variables"),
+                Ok(_) => log::info!(name, "stored a webhook from the MINIO_NOTIFY variables"),
                 Err(TargetError::Registry(error)) => return Err(error),
                 Err(error) => {
-                    tracing::warn!(name, %error, "ignored a webhook in the MINIO_NOTIFY variables");
+                    log::warn!(name, %error, "ignored a webhook in the MINIO_NOTIFY variables");
                 }
             }
         }

@@ -17,10 +17,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::env::Monotonic;
-use crate::replication::{Level, ReplicaSet};
-use crate::ring::{Layout, Partition};
-use crate::types::NodeId;
+use quorate_base::env::Monotonic;
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::NodeId;
+use quorate_cluster::tables::{Level, ReplicaSet};
 
 use super::config::HostPort;
 use super::start::DEFAULT_REPLICATION_FACTOR;

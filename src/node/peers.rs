@@ -8,12 +8,12 @@ use arc_swap::ArcSwap;
 use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 
-use crate::admin::DiskState;
-use crate::env::{Clock, Tasks};
-use crate::membership::{AddressBook, Gossip, Liveness, facts};
-use crate::net::Transport;
-use crate::replication::PeerView;
-use crate::types::NodeId;
+use quorate_admin::admin_api::DiskState;
+use quorate_base::env::{Clock, Tasks};
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::{AddressBook, Gossip, Liveness, facts};
+use quorate_cluster::tables::PeerView;
+use quorate_network::net::Transport;
 
 use super::admin::traffic::is_idle;
 use super::disk_watcher::published_disk_state;

@@ -6,9 +6,9 @@ use std::sync::{Arc, Weak};
 use axum::body::Body;
 use http::{Request, Response};
 
-use crate::kv::KvFrontend;
-use crate::s3::S3Frontend;
-use crate::sites::{ClientApi, Placements, SiteRequest};
+use quorate_api::kv::KvFrontend;
+use quorate_api::s3::S3Frontend;
+use quorate_sync::sites::{ClientApi, Placements, SiteRequest};
 
 use super::start::Node;
 

@@ -13,8 +13,8 @@ use anyhow::bail;
 use rustix::fs::{Access, access};
 use rustix::process::geteuid;
 
-use crate::http::Tls;
-use crate::types::with_causes;
+use quorate_base::types::with_causes;
+use quorate_network::http::Tls;
 
 use super::addresses::resolve_addresses;
 use super::config::{Config, Fault};
@@ -160,7 +160,7 @@ mod tests {
     use std::net::TcpListener;
 
     use super::{check_ports_and_directory, preflight};
-    use crate::node::config::Config;
+    use crate::config::Config;
 
     fn local() -> Config {
         let mut config = Config::default();

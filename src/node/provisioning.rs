@@ -22,9 +22,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::sync::oneshot;
 
-use crate::membership::{Liveness, PeerState, facts};
-use crate::registry::{CreateBucket, OwnerId, RegistryError, RootChange};
-use crate::ring::LayoutVersion;
+use quorate_base::env::log;
+use quorate_base::ring::LayoutVersion;
+use quorate_cluster::membership::{Liveness, PeerState, facts};
+use quorate_registry::{CreateBucket, OwnerId, RegistryError, RootChange};
 
 use super::admin::control::AdminBackend;
 use super::admin::init::any_peer_has_layout;
@@ -48,7 +49,7 @@ pub(super) struct ProvisioningTask {
     pub(super) expect: u32,
     pub(super) peers: Vec<HostPort>,
     pub(super) resources: InitialResources,
-    pub(super) webhooks: Vec<crate::registry::Target>,
+    pub(super) webhooks: Vec<quorate_registry::Target>,
     pub(super) ready: oneshot::Sender<()>,
 }
 
@@ -101,7 +102,7 @@ impl AdminBackend {
         {
             attempts += 1;
             if attempts == ATTEMPTS_BEFORE_READY {
-                tracing::warn!(%error, "failed to create the root credential, an initial bucket or a webhook; retrying");
+                log::warn!(%error, "failed to create the root credential, an initial bucket or a webhook; retrying");
                 self.is_provisioned.store(true, Ordering::Relaxed);
             }
             clock.sleep(RETRY_DELAY).await;
@@ -118,12 +119,12 @@ impl AdminBackend {
         let mut attempts = 0_u32;
         while !registry.encrypts_all() {
             let Err(error) = registry.encrypt_all().await else {
-                tracing::info!("turned on encryption for all new objects");
+                log::info!("turned on encryption for all new objects");
                 return;
             };
             attempts = attempts.wrapping_add(1);
             if attempts.is_multiple_of(ATTEMPTS_BEFORE_READY) {
-                tracing::warn!(%error, "failed to turn on encryption; the node is not ready");
+                log::warn!(%error, "failed to turn on encryption; the node is not ready");
             }
             self.node.seams.clock.sleep(RETRY_DELAY).await;
         }
@@ -139,7 +140,7 @@ impl AdminBackend {
             if let Some(reason) = self.non_member_reason().filter(|_| has_discovered)
                 && last_logged.as_ref() != Some(&reason)
             {
-                tracing::info!("{reason}");
+                log::info!("{reason}");
                 last_logged = Some(reason);
             }
         }
@@ -168,7 +169,7 @@ impl AdminBackend {
                         last_logged = "waiting for the node in cluster.peers to initialize \
                                        the cluster"
                             .to_owned();
-                        tracing::info!("{last_logged}");
+                        log::info!("{last_logged}");
                     }
                     clock.sleep(RETRY_DELAY).await;
                 }
@@ -176,7 +177,7 @@ impl AdminBackend {
                     let result = membership.init(expect, self.partitions, PEER_TIMEOUT).await;
                     let problem = result.err().map(|error| error.to_string()).unwrap_or_default();
                     if !problem.is_empty() && problem != last_logged {
-                        tracing::warn!("failed to initialize the cluster; retrying: {problem}");
+                        log::warn!("failed to initialize the cluster; retrying: {problem}");
                         last_logged = problem;
                     }
                 }
@@ -190,7 +191,7 @@ impl AdminBackend {
         let first = membership.holder().current().filter(|it| it.version() == LayoutVersion(1));
         let members = first.map_or(expect, |layout| layout.members().len());
         if members != expect {
-            tracing::warn!(
+            log::warn!(
                 "ignored cluster.expect = {expect}, because the cluster is already initialized \
                  with a node count of {members}"
             );
@@ -208,16 +209,16 @@ impl AdminBackend {
                     true => String::new(),
                     false => format!("; no response from: {}", missing.join(", ")),
                 };
-                tracing::info!(
+                log::info!(
                     "waiting for nodes ({} of {expect} up): {}{missing_peers}",
                     up.len(),
                     list(up)
                 );
             }
             NodeCount::Complete(up) if expect > 1 => {
-                tracing::info!("all {expect} nodes are up: {}", list(up));
+                log::info!("all {expect} nodes are up: {}", list(up));
             }
-            NodeCount::TooMany(up) => tracing::error!(
+            NodeCount::TooMany(up) => log::error!(
                 "cannot initialize the cluster, because {} nodes are up but cluster.expect is \
                  {expect}: {}",
                 up.len(),
@@ -254,7 +255,7 @@ impl AdminBackend {
             }
             let resources = CreateBucket::new(name.clone(), owner.clone(), self.default_level);
             match registry.create_bucket(resources).await {
-                Ok(_) => tracing::info!(bucket = %name, "created an initial bucket"),
+                Ok(_) => log::info!(bucket = %name, "created an initial bucket"),
                 // Another node created the bucket first.
                 Err(RegistryError::BucketOwned | RegistryError::BucketTaken) => {}
                 Err(error) => return Err(error),
@@ -272,10 +273,10 @@ impl AdminBackend {
         match registry.keep_root(id, root.secret_access_key.reveal()).await? {
             RootChange::None => {}
             RootChange::Created => {
-                tracing::info!(access_key_id = id, "created the root credential")
+                log::info!(access_key_id = id, "created the root credential")
             }
             RootChange::Secret => {
-                tracing::warn!(access_key_id = id, "changed the secret of the root credential");
+                log::warn!(access_key_id = id, "changed the secret of the root credential");
             }
         }
         // Only a configured credential deletes earlier root credentials. A credential derived from
@@ -283,7 +284,7 @@ impl AdminBackend {
         // when starting this node.
         if root.is_given {
             for former in registry.end_former_roots(id).await? {
-                tracing::warn!(access_key_id = former, "deleted a former root credential");
+                log::warn!(access_key_id = former, "deleted a former root credential");
             }
         }
         let known = registry.credential(id).ok_or(RegistryError::NoSuchCredential)?;
@@ -296,8 +297,8 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::{NodeCount, count_nodes};
-    use crate::membership::{Liveness, PeerState};
-    use crate::types::NodeId;
+    use quorate_base::types::NodeId;
+    use quorate_cluster::membership::{Liveness, PeerState};
 
     fn peer(number: u8, liveness: Liveness, layout: &str) -> PeerState {
         let facts =

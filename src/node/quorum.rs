@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::env::{Monotonic, NextStep, Step, Worker};
-use crate::membership::{Liveness, PeerState, facts};
-use crate::ring::Layout;
-use crate::types::NodeId;
+use quorate_base::env::{Monotonic, NextStep, Step, Worker};
+use quorate_base::ring::Layout;
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::{Liveness, PeerState, facts};
 
 use super::admin::health::availability::{NodeAbility, QuorumAvailability, availability};
 use super::start::Node;

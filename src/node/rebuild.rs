@@ -12,15 +12,17 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 
-use crate::consensus::tolerated_failures;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{Monotonic, NextStep, Step, Worker, deadline_in};
-use crate::membership::{Liveness, facts};
-use crate::reconfiguration::ReplicaAssignments;
-use crate::replication::{Outcome, QuorumStatus, RebuildProgress, ReplicaSet, ReplicationError};
-use crate::ring::{Layout, Partition};
-use crate::store::StoreError;
-use crate::types::NodeId;
+use quorate_base::consensus::tolerated_failures;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, log};
+use quorate_base::reconfiguration::ReplicaAssignments;
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::{Liveness, facts};
+use quorate_cluster::tables::{
+    Outcome, QuorumStatus, RebuildProgress, ReplicaSet, ReplicationError,
+};
+use quorate_store::StoreError;
 
 use super::start::{DEFAULT_REPLICATION_FACTOR, Node};
 
@@ -118,7 +120,7 @@ impl Node {
                 }
                 let result = node.mark_restored_partitions().await;
                 if let Err(error) = &result {
-                    tracing::warn!(%error, "failed to check the progress of the rebuild");
+                    log::warn!(%error, "failed to check the progress of the rebuild");
                 }
                 Some(NextStep::after(CHECK_INTERVAL).telling(&result))
             }
@@ -153,7 +155,7 @@ impl Node {
             // that retry immediately would keep superseding each other.
             Ok(VoteRecovery::Superseded) => *times_superseded = times_superseded.saturating_add(1),
             Err(error) => {
-                tracing::debug!(%error, "failed to regain the vote for strong buckets; retrying")
+                log::debug!(%error, "failed to regain the vote for strong buckets; retrying")
             }
         }
         Some(
@@ -187,7 +189,7 @@ impl Node {
         if !voter_configs.has_vote() {
             return Ok(VoteRecovery::Superseded);
         }
-        tracing::info!(electorate = number.0, "regained the vote for strong buckets");
+        log::info!(electorate = number.0, "regained the vote for strong buckets");
         Ok(VoteRecovery::Recovered)
     }
 
@@ -228,7 +230,7 @@ impl Node {
                 match self.repair.meet(partition, replica).await {
                     Ok(other) => exchanged.extend(other.map(|other| (replica, other.standing))),
                     Err(error) => {
-                        tracing::debug!(%partition, %replica, %error, "exchange with a replica failed")
+                        log::debug!(%partition, %replica, %error, "exchange with a replica failed")
                     }
                 }
             }
@@ -348,10 +350,7 @@ impl Node {
         self.membership.note_rebuilt().await?;
         rebuild_state.end().await?;
         gossip.publish(facts::REBUILDING, String::new());
-        tracing::info!(
-            partitions = total,
-            "rebuild finished; this node counts toward quorums again"
-        );
+        log::info!(partitions = total, "rebuild finished; this node counts toward quorums again");
         Ok(())
     }
 
@@ -373,9 +372,9 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
     use super::{has_enough_sources, sources_needed};
-    use crate::consensus::majority;
-    use crate::replication::QuorumStatus;
-    use crate::types::NodeId;
+    use quorate_base::consensus::majority;
+    use quorate_base::types::NodeId;
+    use quorate_cluster::tables::QuorumStatus;
 
     fn node(id: u8) -> NodeId {
         NodeId::from_bytes([id; 16])

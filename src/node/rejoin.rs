@@ -19,14 +19,14 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use futures_util::future::join_all;
 
-use crate::env::{Clock, Entropy, Tasks, blocking, deadline_in};
-use crate::membership::{
+use quorate_base::env::{Clock, Entropy, Tasks, blocking, deadline_in, log};
+use quorate_base::types::{DiskId, NodeId};
+use quorate_cluster::membership::{
     FormerMember, Identity, MemberLookup, PreviousIdentity, is_rebuild_approved,
     query_former_member, resolve_previous_identity,
 };
-use crate::net::{FrameMetadata, QuicConfig, QuicLimits, QuicTransport, Transport};
-use crate::store::{Disk, OsDisk};
-use crate::types::{DiskId, NodeId};
+use quorate_network::net::{FrameMetadata, QuicConfig, QuicLimits, QuicTransport, Transport};
+use quorate_store::{Disk, OsDisk};
 
 use super::addresses::resolve_addresses;
 use super::config::Config;
@@ -184,7 +184,7 @@ async fn query_until_settled(
         }
         match resolve_previous_identity(&responses) {
             PreviousIdentity::New if responses.is_empty() => {
-                tracing::info!("no configured peer responded; started as a new node");
+                log::info!("no configured peer responded; started as a new node");
                 return Ok(None);
             }
             PreviousIdentity::New => return Ok(None),
@@ -242,7 +242,7 @@ pub(super) async fn adopt_identity(
     name: &str,
     member: FormerMember,
 ) -> anyhow::Result<()> {
-    tracing::warn!(
+    log::warn!(
         name, node = %member.node, boot = member.boot,
         "found an empty data directory; rejoined as an existing member to be rebuilt"
     );
@@ -262,11 +262,11 @@ mod tests {
     use std::sync::Arc;
 
     use super::{adopt_identity, matches_identity, read_identity};
-    use crate::env::{Entropy, OsClock, OsEntropy, Tasks, TokioTasks};
-    use crate::membership::{FormerMember, Identity, Liveness, MemberLookup};
-    use crate::node::{NodeEnvironment, StoredState};
-    use crate::store::{Disk, MetaOptions, OsDisk, RocksMeta};
-    use crate::types::{ClusterId, NodeId};
+    use crate::{NodeEnvironment, StoredState};
+    use quorate_base::env::{Entropy, OsClock, OsEntropy, Tasks, TokioTasks};
+    use quorate_base::types::{ClusterId, NodeId};
+    use quorate_cluster::membership::{FormerMember, Identity, Liveness, MemberLookup};
+    use quorate_store::{Disk, MetaOptions, OsDisk, RocksMeta};
 
     fn remembered(node: NodeId, boot: u32) -> MemberLookup {
         let cluster = ClusterId::from_bytes([1; 16]);
@@ -312,7 +312,7 @@ mod tests {
             tasks: Arc::new(TokioTasks::current()),
             disk: disk("identity"),
             segments: disk("segments"),
-            mounts: Arc::new(crate::store::OsMounts),
+            mounts: Arc::new(quorate_store::OsMounts),
             meta: Arc::new(meta),
         };
         let a_day_ahead = environment.clock.wall().0 + 86_400_000;

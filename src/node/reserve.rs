@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
-use crate::types::ByteCount;
+use quorate_base::env::log;
+use quorate_base::types::ByteCount;
 
 /// Number of reserve files. Each file allows one start on a full disk if the write-ahead log is
 /// short.
@@ -82,7 +83,7 @@ fn release(directory: &Path, mut shortfall: u64) -> io::Result<()> {
         let Ok(metadata) = fs::metadata(&path) else { continue };
         fs::remove_file(&path)?;
         let file = path.display();
-        tracing::warn!(%file, "disk is full; deleted a reserve file to make startup possible");
+        log::warn!(%file, "disk is full; deleted a reserve file to make startup possible");
         shortfall = shortfall.saturating_sub(metadata.len());
         if shortfall == 0 {
             break;
@@ -95,7 +96,7 @@ fn release(directory: &Path, mut shortfall: u64) -> io::Result<()> {
 fn allocate(path: &Path, size: u64) {
     let Ok(file) = OpenOptions::new().write(true).create_new(true).open(path) else { return };
     if let Err(error) = fallocate(&file, FallocateFlags::empty(), 0, size) {
-        tracing::debug!(%error, "failed to reserve space for starting on a full disk");
+        log::debug!(%error, "failed to reserve space for starting on a full disk");
         drop(fs::remove_file(path));
     }
 }

@@ -5,20 +5,20 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::blob::{BLOB_SERVICE, Blobs};
-use crate::catalog::Catalog;
-use crate::events::{WATCH_SERVICE, WatchHub};
-use crate::membership::{MEMBERSHIP_SERVICE, Membership};
-use crate::net::{
+use quorate_admin::object_health::{OBJECT_HEALTH_SERVICE, ObjectMonitor};
+use quorate_blob::{BLOB_SERVICE, Blobs};
+use quorate_catalog::Catalog;
+use quorate_cluster::membership::{MEMBERSHIP_SERVICE, Membership};
+use quorate_cluster::tables::{
+    COORDINATE_SERVICE, Coordinator, REPAIR_SERVICE, REPLICA_SERVICE, Repair, TURN_SERVICE,
+};
+use quorate_network::net::{
     BulkStream, Handler, HandlerError, LargeCallServer, Message, RequestContext, ServiceId,
     inline_response,
 };
-use crate::object_health::{OBJECT_HEALTH_SERVICE, ObjectMonitor};
-use crate::registry::REGISTRY_SERVICE;
-use crate::replication::{
-    COORDINATE_SERVICE, Coordinator, REPAIR_SERVICE, REPLICA_SERVICE, Repair, TURN_SERVICE,
-};
-use crate::topology::{TOPOLOGY_SERVICE, Topology};
+use quorate_registry::REGISTRY_SERVICE;
+use quorate_sync::events::{WATCH_SERVICE, WatchHub};
+use quorate_topology::{TOPOLOGY_SERVICE, Topology};
 
 /// The handler for all peer RPCs, which dispatches them by service id.
 pub(super) struct RpcDispatcher {

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use axum::body::Body;
 use http::{Request, Response};
 
-use crate::client::outbound::boxed_body;
-use crate::iam::{IamFrontend, reject_s3_control};
-use crate::minio_admin::MinioAdminFrontend;
-use crate::s3::S3Frontend;
-use crate::sites::Sites;
+use quorate_access::iam_api::{IamFrontend, reject_s3_control};
+use quorate_admin::minio_admin::MinioAdminFrontend;
+use quorate_api::s3::S3Frontend;
+use quorate_network::client::outbound::boxed_body;
+use quorate_sync::sites::Sites;
 
 use super::placements::SiteFrontends;
 

@@ -7,10 +7,10 @@ use std::sync::LazyLock;
 use anyhow::Context;
 use prometheus::IntGauge;
 
-use crate::admin::AdminToken;
-use crate::env::metrics;
-use crate::net::{ClusterSecret, NetError, PeerIdentity};
-use crate::types::NodeId;
+use quorate_admin::admin_api::AdminToken;
+use quorate_base::env::metrics;
+use quorate_base::types::NodeId;
+use quorate_network::net::{ClusterSecret, NetError, PeerIdentity};
 
 use super::config::{Config, RootCredential, Secret, derived_admin_token};
 

@@ -12,27 +12,27 @@ use prometheus::IntGauge;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::admin::routes;
-use crate::audit::Recorder;
-use crate::blob::BlobRepairSettings;
-use crate::catalog::{CatalogLimits, GcSettings};
-use crate::console::Api;
-use crate::env::{Clock, OsClock, OsEntropy, Tasks, blocking, metrics};
-use crate::federation::Federation;
-use crate::http::{Environment, Limits, Proxies, Server, Tls, router};
-use crate::iam::{IamConfig, IamFrontend};
-use crate::kv::{KvConfig, KvFrontend};
-use crate::membership::{AgreedClock, ChitchatGossip, Gossip, GossipConfig};
-use crate::net::{QuicConfig, QuicLimits, QuicTransport, Transport};
-use crate::registry::Target;
-use crate::replication::{HintLimits, RepairSettings, Timeouts};
-use crate::ring::PartitionCount;
-use crate::s3::{ConsolePorts, Health, S3Config, S3Frontend};
-use crate::store::{
+use quorate_access::audit::Recorder;
+use quorate_access::iam_api::{IamConfig, IamFrontend};
+use quorate_access::identity_providers::Federation;
+use quorate_admin::admin_api::routes;
+use quorate_admin::console::Api;
+use quorate_api::kv::{KvConfig, KvFrontend};
+use quorate_api::s3::{ConsolePorts, Health, S3Config, S3Frontend};
+use quorate_base::env::{Clock, OsClock, OsEntropy, Tasks, blocking, log, metrics};
+use quorate_base::ring::PartitionCount;
+use quorate_base::types::{ByteCount, Zone};
+use quorate_blob::BlobRepairSettings;
+use quorate_catalog::{CatalogLimits, GcSettings};
+use quorate_cluster::membership::{AgreedClock, ChitchatGossip, Gossip, GossipConfig};
+use quorate_cluster::tables::{HintLimits, RepairSettings, Timeouts};
+use quorate_network::http::{Environment, Limits, Proxies, Server, Tls, router};
+use quorate_network::net::{QuicConfig, QuicLimits, QuicTransport, Transport};
+use quorate_registry::Target;
+use quorate_store::{
     Batch, Disk, Durability, Family, InlineStorage, MetaOptions, MetaStore, OsDisk, OsMounts,
     RocksMeta, max_connections_for_limit, max_peer_connections, raise_descriptor_limit,
 };
-use crate::types::{ByteCount, Zone};
 
 use super::addresses::resolve_addresses;
 use super::admin::control::AdminBackend;
@@ -104,7 +104,7 @@ pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
 }
 
 /// Runs a node like [`serve`], and stores `webhooks` as targets before the node reports ready.
-pub(crate) async fn serve_with_webhooks(
+pub async fn serve_with_webhooks(
     options: ServeOptions,
     webhooks: Vec<Target>,
 ) -> anyhow::Result<()> {
@@ -116,7 +116,7 @@ pub(crate) async fn serve_with_webhooks(
     let running = tokio::select! {
         biased;
         () = stop.received() => {
-            tracing::info!("stopped during startup");
+            log::info!("stopped during startup");
             return Ok(());
         }
         running = Box::pin(RunningNode::start(options, webhooks, hangups)) => running?,
@@ -208,7 +208,7 @@ impl RunningNode {
         let renewal_task = certificates::watch_for_renewal(config, certificate, hangups, seams);
         node_environment.tasks.spawn("certificate", renewal_task.boxed()).detach();
         let site = node.coordinator.site();
-        tracing::info!(node = %site.node, boot = site.boot, "node started");
+        log::info!(node = %site.node, boot = site.boot, "node started");
         Ok(Self { node, servers, logs, transport, gossip })
     }
 
@@ -230,14 +230,14 @@ impl RunningNode {
     }
 
     async fn stop(self) {
-        tracing::info!("shutdown started; waiting for in-flight requests");
+        log::info!("shutdown started; waiting for in-flight requests");
         self.node.watch_hub.close();
         let stops = self.servers.into_iter().map(|server| server.stop(STOP_GRACE));
         futures_util::future::join_all(stops).await;
         self.logs.flush().await;
         self.node.stop().await;
         self.transport.close(Duration::from_secs(1)).await;
-        tracing::info!("stopped");
+        log::info!("stopped");
     }
 }
 
@@ -270,12 +270,7 @@ impl StopSignals {
 fn connection_limit(config: &Config) -> anyhow::Result<usize> {
     let (files, tcp_with_peers) = (raise_descriptor_limit(), bulk_connection_limit(config));
     let connection_limit = max_connections_for_limit(files).saturating_sub(tcp_with_peers);
-    tracing::info!(
-        files,
-        connection_limit,
-        tcp_with_peers,
-        "computed the file and connection limits"
-    );
+    log::info!(files, connection_limit, tcp_with_peers, "computed the file and connection limits");
     ensure!(
         connection_limit >= CONNECTIONS_MIN,
         "the open-file limit of {files} is too low: raise it with LimitNOFILE in the systemd \
@@ -343,7 +338,7 @@ async fn join_gossip(
         Arc::clone(&node_environment.clock),
         Arc::clone(&node_environment.entropy),
         Arc::clone(&node_environment.tasks),
-        Arc::clone(&stored_state.site) as Arc<dyn crate::net::FrameMetadata>,
+        Arc::clone(&stored_state.site) as Arc<dyn quorate_network::net::FrameMetadata>,
     )?;
     let previous = previous_address(&*node_environment.meta);
     let (advertise, peer_addresses) = resolve_addresses(config, previous).await?;
@@ -539,7 +534,7 @@ async fn open_client_ports(
     let rate_limiter = frontend.rate_limiter();
     super::websites::listen(listeners, config, (&**node, frontend.clone()), certificate).await?;
     let iam = IamFrontend::new(
-        node.catalog.clone(),
+        node.directory.clone(),
         IamConfig {
             federation,
             root_domains: config.s3.root_domains.clone(),

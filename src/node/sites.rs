@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::client::outbound::HyperConnector;
-use crate::sites::Sites;
+use quorate_network::client::outbound::HyperConnector;
+use quorate_sync::sites::Sites;
 
 use super::start::Node;
 

@@ -14,7 +14,7 @@
 //! | 10 GiB | 160 MiB | 32 MiB | 384 MiB |
 //! | 10 TiB | 256 MiB | 32 MiB | 576 MiB |
 
-use crate::types::ByteCount;
+use quorate_base::types::ByteCount;
 
 /// A segment is limited to `disk size / SEGMENT_DIVISOR`, but the limit is at least
 /// [`SEGMENT_MIN`].
@@ -47,7 +47,7 @@ fn fit_to_disk(configured: ByteCount, limit: u64, minimum: ByteCount) -> ByteCou
 #[cfg(test)]
 mod tests {
     use super::{segment_size, write_buffers};
-    use crate::types::ByteCount;
+    use quorate_base::types::ByteCount;
 
     #[test]
     fn headroom_stays_below_a_tenth_of_the_disk() {

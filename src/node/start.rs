@@ -6,38 +6,39 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::blob::{BlobRepairSettings, Blobs, ExtentWriteHook, InlineSpaceGuard};
-use crate::bucket_replication::Replicator;
-use crate::catalog::{
+use quorate_admin::object_health::ObjectMonitor;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::{Clock, Entropy, Tasks, Workers, blocking, log};
+use quorate_base::ring::Capacity;
+use quorate_base::types::{ByteCount, Zone};
+use quorate_blob::{BlobRepairSettings, Blobs, ExtentWriteHook, InlineSpaceGuard};
+use quorate_catalog::{
     BucketContents, Catalog, CatalogLimits, CatalogParts, CatalogWriteHook, ClassSettings,
     GcSettings, StorageClasses,
 };
-use crate::causality::HybridTime;
-use crate::env::{Clock, Entropy, Tasks, Workers, blocking};
-use crate::events::WatchHub;
-use crate::http::Tls;
-use crate::import::Importer;
-use crate::membership::{
+use quorate_cluster::membership::{
     Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipEnvironment,
     MembershipState, initial_facts,
 };
-use crate::net::{LargeCallServer, Transport};
-use crate::object_health::ObjectMonitor;
-use crate::registry::{Registry, RegistryCache, SecretBox};
-use crate::replication::{
+use quorate_cluster::tables::{
     Coordinator, CoordinatorParts, Guard, HYBRID_TIME_KEY, HintLedger, HintLimits, Hints,
     LocalStatus, NodeContext, PeerView, Repair, RepairSettings, Replica, ReplicaParts,
     ReplicationError, ReplicationFactorRange, TableId, Timeouts, WriteHook,
 };
-use crate::ring::Capacity;
-use crate::store::{
+use quorate_network::http::Tls;
+use quorate_network::net::{LargeCallServer, Transport};
+use quorate_registry::{Registry, RegistryCache, SecretBox};
+use quorate_store::{
     CommitLimits, Disk, DiskDirectories, Disks, DisksDependencies, Family, MetaStore, Mounts, Rows,
     StoreError,
 };
-use crate::topology::{LayoutRow, Topology};
-use crate::types::{ByteCount, Zone};
+use quorate_sync::bucket_import::Importer;
+use quorate_sync::bucket_replication::Replicator;
+use quorate_sync::events::WatchHub;
+use quorate_topology::{LayoutRow, Topology};
 
 use super::peers::GossipPeerView;
+use super::reencoding::CatalogReencoder;
 use super::rpc_dispatcher::RpcDispatcher;
 use super::sizes;
 
@@ -236,11 +237,11 @@ pub struct Node {
     /// The TLS certificate, which is set once the HTTPS listeners are open.
     pub(super) certificate: OnceLock<Tls>,
     /// The sender of event notifications, which is set before the dispatcher starts.
-    pub(super) notifier: OnceLock<crate::events::Notifier>,
+    pub(super) notifier: OnceLock<quorate_sync::events::Notifier>,
     /// The sites, which [`Node::sites`] creates.
-    pub(super) sites: OnceLock<crate::sites::Sites>,
+    pub(super) sites: OnceLock<quorate_sync::sites::Sites>,
     /// The data plane of sites, which [`Node::placements`] creates.
-    pub(super) placements: OnceLock<Arc<crate::sites::Placements>>,
+    pub(super) placements: OnceLock<Arc<quorate_sync::sites::Placements>>,
     /// The replicator of buckets, which is set when the dispatcher starts.
     pub(super) replicator: OnceLock<Arc<Replicator>>,
     /// The monitor that counts degraded, unreadable and lost objects.
@@ -306,7 +307,7 @@ impl Node {
         let membership = Membership::new(for_membership, identity, holder, membership_state);
         registry.rely_on(&repair);
         let topology = Topology::new(&registry, &blobs, &repair, &hints, &membership);
-        topology.rely_on_reencoder(Arc::new(catalog.clone()));
+        topology.rely_on_reencoder(Arc::new(CatalogReencoder(catalog.clone())));
         let node = Arc::new(Self {
             object_monitor: ObjectMonitor::new(catalog.clone(), Arc::clone(membership.gossip())),
             watch_hub: WatchHub::new(coordinator.clone()),
@@ -358,21 +359,24 @@ impl Node {
         }
         let cluster = self.membership.identity().cluster;
         gossip.publish(
-            crate::membership::facts::CLUSTER,
+            quorate_cluster::membership::facts::CLUSTER,
             cluster.map(|cluster| cluster.to_string()).unwrap_or_default(),
         );
         if self.coordinator.replica().standings().rebuilt.is_under_way() {
             // Publish the rebuild immediately, before the partition count is known, so that peers
             // do not rely on this node's data.
-            gossip.publish(crate::membership::facts::REBUILDING, "0/0".to_owned());
+            gossip.publish(quorate_cluster::membership::facts::REBUILDING, "0/0".to_owned());
         }
         let started = self.seams.clock.wall().0.to_string();
         gossip.publish("started", started);
-        gossip.publish(crate::membership::facts::CLASSES, self.settings.classes.to_string());
-        gossip.publish(crate::membership::facts::ZONE_UNSAFE, "0".to_owned());
+        gossip.publish(
+            quorate_cluster::membership::facts::CLASSES,
+            self.settings.classes.to_string(),
+        );
+        gossip.publish(quorate_cluster::membership::facts::ZONE_UNSAFE, "0".to_owned());
         for (fact, value) in initial_facts(&self.settings.name, &self.settings.zone, Capacity(gib))
         {
-            let is_layout = fact == crate::membership::facts::LAYOUT;
+            let is_layout = fact == quorate_cluster::membership::facts::LAYOUT;
             if !is_layout || self.membership.holder().current().is_none() {
                 gossip.publish(fact, value);
             }
@@ -421,10 +425,10 @@ impl Node {
     /// stopped.
     pub async fn stop(&self) {
         if let Err(error) = self.coordinator.replica().flush().await {
-            tracing::error!(%error, "failed to flush pending commits during shutdown");
+            log::error!(%error, "failed to flush pending commits during shutdown");
         }
         if let Err(error) = self.blobs.segments().checkpoint().await {
-            tracing::error!(%error, "failed to checkpoint the segments during shutdown");
+            log::error!(%error, "failed to checkpoint the segments during shutdown");
         }
     }
 }

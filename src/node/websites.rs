@@ -1,7 +1,7 @@
 //! Wiring of the website listeners, which share no port with the console or the APIs.
 
-use crate::http::{Proxies, Tls};
-use crate::s3::{S3Frontend, WebsiteFrontend};
+use quorate_api::s3::{S3Frontend, WebsiteFrontend};
+use quorate_network::http::{Proxies, Tls};
 
 use super::config::Config;
 use super::listeners::HttpListeners;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::catalog::PackSettings;
-use crate::env::{NextStep, Step, Worker, blocking};
+use quorate_base::env::{NextStep, Step, Worker, blocking, log};
+use quorate_catalog::PackSettings;
 
 use super::metrics;
 use super::start::Node;
@@ -56,7 +56,7 @@ impl Node {
             async move {
                 let result = node.upgrade()?.blobs.segments().checkpoint().await;
                 if let Err(error) = &result {
-                    tracing::error!(%error, "failed to checkpoint the segments");
+                    log::error!(%error, "failed to checkpoint the segments");
                 }
                 Some(NextStep::after(CHECKPOINT_INTERVAL).telling(&result))
             }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::replication::Outcome;
+use quorate_cluster::tables::Outcome;
 
 use super::error::RegistryError;
 use super::records::{BucketRecord, OwnerId};

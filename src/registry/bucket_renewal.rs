@@ -1,6 +1,6 @@
 //! The replacement of a bucket's local ID, with which a site forgets a copy that it has deleted.
 
-use crate::types::BucketId;
+use quorate_base::types::BucketId;
 
 use super::error::RegistryError;
 use super::records::BucketRecord;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::replication::{Level, Outcome, TableId};
-use crate::types::BucketId;
+use quorate_base::types::BucketId;
+use quorate_cluster::tables::{Level, Outcome, TableId};
 
 use super::changes::RegistryRequest;
 use super::error::RegistryError;

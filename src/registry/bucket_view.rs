@@ -3,11 +3,12 @@
 
 use async_trait::async_trait;
 
-use crate::causality::HybridTime;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::replication::{BucketView, SloppyBuckets, TableId};
-use crate::ring::{Layout, Partition};
-use crate::types::NodeId;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::log;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::NodeId;
+use quorate_cluster::tables::{BucketView, SloppyBuckets, TableId};
 
 use super::rows::{BucketRow, BucketState};
 use super::service::Registry;
@@ -54,7 +55,7 @@ impl BucketView for Registry {
             return true;
         }
         self.exchange(peer, TableId::Buckets).await.unwrap_or_else(|error| {
-            tracing::debug!(%peer, %error, "failed to merge the buckets of a previous replica");
+            log::debug!(%peer, %error, "failed to merge the buckets of a previous replica");
             false
         })
     }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::env::deadline_in;
-use crate::replication::{
+use quorate_base::env::deadline_in;
+use quorate_base::types::BucketId;
+use quorate_cluster::tables::{
     Level, NodeContext, Outcome, TableId, VOTER_SYNC_AGE_MAX, Version, max_registry_staleness,
 };
-use crate::types::BucketId;
 
 use super::changes::RegistryRequest;
 use super::error::RegistryError;
@@ -234,7 +234,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::NoSuchBucket`] if the bucket was deleted, and
     /// [`RegistryError::BucketChanging`] if the change does not reach this node in time.
-    pub(crate) async fn refresh_bucket(
+    pub async fn refresh_bucket(
         &self,
         bucket: &BucketRecord,
     ) -> Result<BucketRecord, RegistryError> {

@@ -8,17 +8,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-use crate::codec::decode_format;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::replication::{
+use quorate_base::codec::decode_format;
+use quorate_base::env::log;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::types::BucketId;
+use quorate_cluster::tables::{
     Guard, IncomingWrite, Level, Record, ReplicationError, ReplicationMode, TableId, TableSnapshot,
     Verdict, Watcher, WritePurpose, era_of,
 };
-use crate::store::Rows;
-use crate::types::BucketId;
+use quorate_store::Rows;
 
 use super::documents::{DocumentIndex, is_document_row};
-use super::iam::{IdentityIndex, is_account_row};
+use super::identities::{IdentityIndex, is_account_row};
 use super::named_keys::is_named_key_id;
 use super::records::{BucketName, BucketRecord, Credential, OwnerId};
 use super::replicated_tables::TABLES;
@@ -87,7 +88,7 @@ impl RegistryCache {
     }
 
     /// Creates an empty view.
-    pub(crate) fn new(secrets: SecretBox) -> Arc<Self> {
+    pub fn new(secrets: SecretBox) -> Arc<Self> {
         let (tables, identities, documents, sites) = <_>::default();
         Arc::new(Self { tables, secrets, identities, documents, sites })
     }
@@ -159,7 +160,7 @@ impl RegistryCache {
             | TableId::Layouts => Ok(()),
         };
         if let Err(error) = result {
-            tracing::error!(%error, ?table, "ignored a registry record that could not be decoded");
+            log::error!(%error, ?table, "ignored a registry record that could not be decoded");
         }
     }
 
@@ -181,7 +182,7 @@ impl RegistryCache {
         if let Err(error) = &decrypted
             && !row.deleted
         {
-            tracing::error!(access_key_id = id, %error, "failed to decrypt a credential");
+            log::error!(access_key_id = id, %error, "failed to decrypt a credential");
         }
         let credential = decrypted.ok().map(|secret_access_key| {
             Arc::new(Credential {
@@ -248,7 +249,7 @@ impl RegistryCache {
     }
 
     /// Returns the bucket with this ID, unless it was deleted.
-    pub(crate) fn bucket_by_id(&self, id: BucketId) -> Option<Arc<BucketRecord>> {
+    pub fn bucket_by_id(&self, id: BucketId) -> Option<Arc<BucketRecord>> {
         let tables = self.tables.read();
         let name = tables.names.get(&id)?;
         let cached = tables.buckets.get(name).filter(|cached| cached.row.id == id)?;
@@ -506,9 +507,9 @@ mod tests {
     use bytes::Bytes;
 
     use super::{CredentialRow, OwnerId, Quota, RateLimits, RegistryCache, SecretBox};
-    use crate::codec::encode_format;
-    use crate::env::{OsEntropy, UnixMillis};
-    use crate::replication::{TableId, Version};
+    use quorate_base::codec::encode_format;
+    use quorate_base::env::{OsEntropy, UnixMillis};
+    use quorate_cluster::tables::{TableId, Version};
 
     #[test]
     fn recreated_credential_does_not_represent_its_former_owner() {

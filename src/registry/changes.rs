@@ -8,12 +8,12 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use crate::codec::{decode_message, encode_message};
-use crate::env::deadline_in;
-use crate::net::{HandlerError, Message, ServiceId, call_large};
-use crate::replication::{Coordinator, Level, Outcome, TableId, max_registry_staleness};
-use crate::ring::LayoutVersion;
-use crate::types::{BucketId, NodeId};
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::{deadline_in, log};
+use quorate_base::ring::LayoutVersion;
+use quorate_base::types::{BucketId, NodeId};
+use quorate_cluster::tables::{Coordinator, Level, Outcome, TableId, max_registry_staleness};
+use quorate_network::net::{HandlerError, Message, ServiceId, call_large};
 
 use super::buckets::CreateBucket;
 use super::error::RegistryError;
@@ -160,7 +160,7 @@ pub(super) enum RegistryReply {
 }
 
 /// Sends a registry or catalog request to `peer` and returns its response.
-pub(crate) async fn call_peer<A: DeserializeOwned>(
+pub async fn call_peer<A: DeserializeOwned>(
     coordinator: &Coordinator,
     peer: NodeId,
     request: &(impl Serialize + Sync),
@@ -225,7 +225,7 @@ impl Registry {
                 if let Err(error) =
                     self.fetch_change(change_coordinator, request.changed_row(&reply)).await
                 {
-                    tracing::debug!(%change_coordinator, %error, "failed to fetch a committed registry change");
+                    log::debug!(%change_coordinator, %error, "failed to fetch a committed registry change");
                 }
                 reply
             }
@@ -363,9 +363,9 @@ mod tests {
     use serde::Serialize;
 
     use super::{BucketName, CreateBucket, Level, RegistryRequest};
-    use crate::codec::encode_message;
-    use crate::registry::settings::BucketSettings;
-    use crate::registry::{ObjectLocking, OwnerId};
+    use crate::settings::BucketSettings;
+    use crate::{ObjectLocking, OwnerId};
+    use quorate_base::codec::encode_message;
 
     /// The request format that earlier releases understand.
     #[derive(Serialize)]

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::env::Entropy;
-use crate::replication::{TableId, Version};
+use quorate_base::env::Entropy;
+use quorate_cluster::tables::{TableId, Version};
 
 use super::changes::{RegistryReply, RegistryRequest};
 use super::documents::is_document_row;
 use super::error::RegistryError;
-use super::iam::is_account_row;
+use super::identities::is_account_row;
 use super::named_keys::is_named_key_id;
 use super::records::{Credential, OwnerId};
 use super::replicated_tables::{FullyReplicated, Propagation};
@@ -258,7 +258,7 @@ pub fn check_credential(access_key_id: &str, secret: &str) -> Result<(), Registr
 #[cfg(test)]
 mod tests {
     use super::{RegistryError, check_credential, generate_credential};
-    use crate::env::OsEntropy;
+    use quorate_base::env::OsEntropy;
 
     #[test]
     fn generated_credentials_are_alphanumeric() {

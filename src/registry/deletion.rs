@@ -15,10 +15,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::FutureExt;
 
-use crate::env::{NextStep, Step, Worker, deadline_in, probe};
-use crate::membership::Liveness;
-use crate::replication::{Level, Outcome, ReplicationError, TableId};
-use crate::types::{BucketId, NodeId};
+use quorate_base::env::{NextStep, Step, Worker, deadline_in, log, probe};
+use quorate_base::types::{BucketId, NodeId};
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::{Level, Outcome, ReplicationError, TableId};
 
 use super::buckets::CHANGE_POLL_INTERVAL;
 use super::changes::RegistryRequest;
@@ -209,7 +209,7 @@ impl Registry {
             return Ok(());
         }
         self.resume_deletion(name).await.map_err(|error| {
-            tracing::debug!(bucket = %name, %error, "failed to complete an earlier deletion");
+            log::debug!(bucket = %name, %error, "failed to complete an earlier deletion");
             RegistryError::BucketChanging
         })
     }
@@ -265,7 +265,7 @@ impl Registry {
                 continue;
             }
             if let Err(error) = self.resume_deletion(&name).await {
-                tracing::warn!(bucket = %name, %error, "failed to resume a bucket deletion");
+                log::warn!(bucket = %name, %error, "failed to resume a bucket deletion");
             }
         }
         found

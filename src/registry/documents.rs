@@ -26,7 +26,7 @@ use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::replication::{Outcome, TableId};
+use quorate_cluster::tables::{Outcome, TableId};
 
 use super::error::RegistryError;
 use super::replicated_tables::{FullyReplicated, Propagation};

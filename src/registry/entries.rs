@@ -11,12 +11,12 @@ use std::sync::Arc;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use crate::codec::encode_message;
-use crate::env::UnixMillis;
-use crate::replication::{Level, Record};
+use quorate_base::codec::encode_message;
+use quorate_base::env::UnixMillis;
+use quorate_cluster::tables::{Level, Record};
 
 use super::error::RegistryError;
-use super::iam::is_account_row;
+use super::identities::is_account_row;
 use super::lock_rule::LockRule;
 use super::named_keys::{ENCRYPT_ALL_MARKER, is_named_key_id, parse_id};
 use super::records::{BucketName, OwnerId, Versioning};

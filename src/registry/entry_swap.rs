@@ -8,7 +8,7 @@
 
 use std::sync::Arc;
 
-use crate::replication::{Level, Record};
+use quorate_cluster::tables::{Level, Record};
 
 use super::buckets::CreateBucket;
 use super::entries::{BucketEntry, CredentialEntry, Entry, EntryKey, RowVersion, combine_settings};

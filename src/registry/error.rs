@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{DecodeError, EncodeError};
-use crate::replication::{Level, Outcome, ReplicationError};
+use quorate_base::codec::{DecodeError, EncodeError};
+use quorate_cluster::tables::{Level, Outcome, ReplicationError};
 
 use super::records::LevelNotAllowed;
 

@@ -17,17 +17,17 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::causality::HybridTime;
-use crate::codec::murmur128;
-use crate::env::{NextStep, Step, Worker, blocking, probe};
-use crate::membership::Liveness;
-use crate::replication::{
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::murmur128;
+use quorate_base::env::{NextStep, Step, Worker, blocking, log, probe};
+use quorate_base::ring::{Layout, METADATA_VOTERS_MAX, Partition};
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::{
     Outcome, PeerView, ReadDetail, ReplicationError, Resolution, RowKey, TableId, TableSnapshot,
     UndecidedRows, WritePurpose,
 };
-use crate::ring::{Layout, METADATA_VOTERS_MAX, Partition};
-use crate::store::{FamilyVersion, StoreError};
-use crate::types::NodeId;
+use quorate_store::{FamilyVersion, StoreError};
 
 use super::changes::{RegistryReply, RegistryRequest, call_peer};
 use super::error::RegistryError;
@@ -236,7 +236,7 @@ impl Registry {
         let (freshness, now) = (Arc::clone(&self.freshness), context.clock.wall());
         let result = blocking(&context.tasks, move || freshness.update(&voters, me, now)).await;
         if let Some(Err(error)) = result {
-            tracing::warn!(%error, "failed to store the time of the last registry sync");
+            log::warn!(%error, "failed to store the time of the last registry sync");
         }
     }
 
@@ -326,7 +326,7 @@ impl Registry {
                 let purpose = WritePurpose::Exchange { floor: HybridTime::default() };
                 let write = registry_row_write(&row, purpose, &record);
                 if let Err(error) = replica.write(write).await {
-                    tracing::debug!(%peer, ?table, %error, "failed to store a peer's vote");
+                    log::debug!(%peer, ?table, %error, "failed to store a peer's vote");
                 }
             }
             let Some(decided) = decided else { continue };
@@ -338,7 +338,7 @@ impl Registry {
                 Err(error @ ReplicationError::Store(_)) => return Err(error.into()),
                 // A row that cannot be merged must not block the other rows.
                 Err(error) => {
-                    tracing::warn!(%peer, ?table, %error, "failed to merge a registry row");
+                    log::warn!(%peer, ?table, %error, "failed to merge a registry row");
                     merged = false;
                 }
             }
@@ -358,7 +358,7 @@ impl Registry {
                 self.freshness.record_comparison(peer, at);
             }
             Err(error) => {
-                tracing::debug!(%peer, %error, "failed to compare the registry with a peer")
+                log::debug!(%peer, %error, "failed to compare the registry with a peer")
             }
         }
     }
@@ -377,13 +377,13 @@ impl Registry {
                     uncommitted.extend(summary.undecided.into_iter().map(|sort| (table, sort)))
                 }
                 Err(error) => {
-                    tracing::warn!(?table, %error, "failed to read accepted registry values")
+                    log::warn!(?table, %error, "failed to read accepted registry values")
                 }
             }
         }
         for (table, sort) in pending.intersection(&uncommitted) {
             if let Err(error) = self.resolve_row(*table, sort).await {
-                tracing::debug!(?table, %error, "failed to resolve a pending registry change");
+                log::debug!(?table, %error, "failed to resolve a pending registry change");
                 // Without a quorum, each remaining row would wait for the same timeout.
                 break;
             }
@@ -437,7 +437,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::{METADATA_VOTERS_MAX, NodeId, in_turn};
-    use crate::consensus::majority;
+    use quorate_base::consensus::majority;
 
     #[test]
     fn four_turns_reach_a_majority_of_any_number_of_voters() {

@@ -11,9 +11,9 @@ use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{decode_message, encode_message};
-use crate::env::{Entropy, blocking};
-use crate::replication::Outcome;
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::{Entropy, blocking};
+use quorate_cluster::tables::Outcome;
 
 use super::entries::{Entry, EntryKey};
 use super::error::RegistryError;
@@ -298,7 +298,7 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
-    use crate::env::OsEntropy;
+    use quorate_base::env::OsEntropy;
 
     use super::{ExportError, ExportFile, ExportProtection, SecretBox, SecretRole};
 

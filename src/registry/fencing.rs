@@ -22,14 +22,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::consensus::majority;
-use crate::env::deadline_in;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::membership::facts::SCALING_REVISION;
-use crate::reconfiguration::ReplicaAssignments;
-use crate::replication::ReplicaSet;
-use crate::ring::{Layout, LayoutVersion};
-use crate::types::NodeId;
+use quorate_base::consensus::majority;
+use quorate_base::env::deadline_in;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::reconfiguration::ReplicaAssignments;
+use quorate_base::ring::{Layout, LayoutVersion};
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::facts::SCALING_REVISION;
+use quorate_cluster::tables::ReplicaSet;
 
 use super::buckets::CHANGE_POLL_INTERVAL;
 use super::changes::{RegistryReply, RegistryRequest, call_peer};

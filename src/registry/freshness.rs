@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::causality::HybridTime;
-use crate::env::UnixMillis;
-use crate::store::{Batch, Durability, Family, MetaStore, StoreError};
-use crate::types::NodeId;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::NodeId;
+use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
 
 /// Key under which the freshness time is stored in the node's local metadata.
 const FRESHNESS_KEY: &[u8] = b"full_copies_compared";

@@ -21,10 +21,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::causality::HybridTime;
-use crate::env::{NextStep, Step, Worker};
-use crate::replication::{Level, TableId};
-use crate::types::BucketId;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::{NextStep, Step, Worker, log};
+use quorate_base::types::BucketId;
+use quorate_cluster::tables::{Level, TableId};
 
 use super::changes::RegistryRequest;
 use super::error::RegistryError;
@@ -110,7 +110,7 @@ impl Registry {
             if let Err(error) = self.record_sloppy_period_end(bucket).await {
                 // The level change has succeeded anyway, and `advance_level_transitions` records
                 // the end of the sloppy period later.
-                tracing::debug!(bucket = %name, %error, "could not end the sloppy period yet");
+                log::debug!(bucket = %name, %error, "could not end the sloppy period yet");
             }
         }
         Ok(())
@@ -172,7 +172,7 @@ impl Registry {
             |row: &BucketRow| row.state == BucketState::Active && was_sloppy(row);
         for name in self.cache.bucket_names_where(is_in_transition) {
             if let Err(error) = self.advance_level_transition(&name).await {
-                tracing::debug!(bucket = %name, %error, "could not end the sloppy period yet");
+                log::debug!(bucket = %name, %error, "could not end the sloppy period yet");
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::env::UnixMillis;
+use quorate_base::env::UnixMillis;
 
 /// Strictness with which a version is protected from deletion during its retention period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

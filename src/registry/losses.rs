@@ -14,13 +14,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::causality::HybridTime;
-use crate::codec::{Format, decode_format, encode_format};
-use crate::env::mutation::{Mutation, is_planted};
-use crate::replication::ReplicationError;
-use crate::ring::{Layout, Partition};
-use crate::store::{Batch, Family, RowUpdate};
-use crate::types::BucketId;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::{Format, decode_format, encode_format};
+use quorate_base::env::log;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::BucketId;
+use quorate_cluster::tables::ReplicationError;
+use quorate_store::{Batch, Family, RowUpdate};
 
 use super::records::BucketRecord;
 use super::service::Registry;
@@ -129,8 +130,7 @@ impl LossRecords {
 /// Decodes the stored records. Corrupt records are discarded, and are later restored from peers.
 fn decode_stored(stored: Option<&[u8]>) -> LossRecords {
     let decoded = stored.map(decode_format::<LossRecords>).transpose();
-    let logged =
-        decoded.inspect_err(|error| tracing::error!(%error, "discarded corrupt loss records"));
+    let logged = decoded.inspect_err(|error| log::error!(%error, "discarded corrupt loss records"));
     logged.ok().flatten().unwrap_or_default()
 }
 
@@ -186,7 +186,7 @@ impl Registry {
                 layout.partitions_of_shard(routing).contains(&partition)
             };
             for (shard, _) in ShardId::all_of(bucket).filter(is_here) {
-                tracing::error!(%partition, bucket = %bucket.name, "partition lost all its replicas");
+                log::error!(%partition, bucket = %bucket.name, "partition lost all its replicas");
                 lost.push(shard);
             }
         }
@@ -204,9 +204,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::{LossRecords, ShardId};
-    use crate::causality::HybridTime;
-    use crate::codec::{decode_format, encode_format};
-    use crate::types::BucketId;
+    use quorate_base::causality::HybridTime;
+    use quorate_base::codec::{decode_format, encode_format};
+    use quorate_base::types::BucketId;
 
     fn shard(index: u16) -> ShardId {
         ShardId { bucket: BucketId::from_bytes([1; 16]), index }

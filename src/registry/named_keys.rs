@@ -14,10 +14,10 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::cipher::WrappingKey;
-use crate::env::UnixMillis;
-use crate::replication::Outcome;
-use crate::types::NodeId;
+use quorate_base::cipher::WrappingKey;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::NodeId;
+use quorate_cluster::tables::Outcome;
 
 use super::changes::RegistryRequest;
 use super::error::RegistryError;
@@ -112,7 +112,7 @@ pub struct NamedKey {
 }
 
 /// Returns whether `id` identifies a named key rather than a credential.
-pub(crate) fn is_named_key_id(id: &str) -> bool {
+pub fn is_named_key_id(id: &str) -> bool {
     id.starts_with(KEY_ID_PREFIX)
 }
 
@@ -281,7 +281,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the peer does not respond.
-    pub(crate) async fn fetch_keys_from(&self, peer: NodeId) -> Result<(), RegistryError> {
+    pub async fn fetch_keys_from(&self, peer: NodeId) -> Result<(), RegistryError> {
         if peer != self.coordinator.site().node {
             self.exchange_all(peer).await?;
         }
@@ -324,7 +324,7 @@ impl Registry {
 #[cfg(test)]
 mod tests {
     use super::{KeyName, id_of, parse_id};
-    use crate::registry::check_credential;
+    use crate::check_credential;
 
     #[test]
     fn key_id_round_trips_and_is_not_a_valid_access_key_id() {

@@ -1,7 +1,7 @@
 //! Storage of rate limits. An account's limits are on the row of its root credential, and a bucket's
 //! limits are in its settings.
 
-use crate::replication::TableId;
+use quorate_cluster::tables::TableId;
 
 use super::changes::RegistryRequest;
 use super::error::RegistryError;

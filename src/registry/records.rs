@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::auth::SigningCredential;
-use crate::env::UnixMillis;
-use crate::replication::Level;
-use crate::types::BucketId;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::BucketId;
+use quorate_cluster::tables::Level;
+use quorate_network::signature::SigningCredential;
 
 use super::lock_rule::LockRule;
 use super::settings::{BucketSettings, Right};
@@ -208,10 +208,12 @@ pub(super) fn check_level(level: Level, n: u8) -> Result<(), LevelNotAllowed> {
     }
 }
 
-#[cfg(test)]
+// The tests of other crates use this code. A test-only feature would compile every crate twice.
+#[doc(hidden)]
+#[expect(clippy::unwrap_used, reason = "the input is constant")]
 impl BucketRecord {
     /// Returns an example bucket for tests.
-    pub(crate) fn example(level: Level) -> Self {
+    pub fn example(level: Level) -> Self {
         Self {
             asked: None,
             plain_since: None,

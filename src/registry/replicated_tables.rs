@@ -10,15 +10,15 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::sync::OwnedMutexGuard;
 
-use crate::codec::encode_format;
-use crate::consensus;
-use crate::membership::Liveness;
-use crate::replication::{
+use quorate_base::codec::encode_format;
+use quorate_base::consensus;
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::{
     ChangeOutcome, NewRow, NodeContext, OperationKind, Outcome, PaxosOperation, Record, Resolution,
     RowKey, RowToChange, RowWrite, TableId, WritePurpose,
 };
-use crate::ring::{Layout, Partition};
-use crate::types::NodeId;
 
 use super::error::RegistryError;
 use super::rows::BucketRow;

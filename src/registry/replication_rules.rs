@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::env::UnixMillis;
+use quorate_base::env::UnixMillis;
 
 use super::settings::{
     BucketSettings, Purpose, ReplicationRule, Subscription, SubscriptionId, SubscriptionRules,

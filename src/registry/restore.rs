@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::entries::{CredentialEntry, Entry, RowVersion, StoredEntry};
 use super::error::RegistryError;
-use super::iam::is_account_row;
+use super::identities::is_account_row;
 use super::service::Registry;
 use super::settings::Placement;
 
@@ -186,7 +186,7 @@ impl Registry {
                 RegistryError::Unavailable { .. }
                 | RegistryError::Superseded
                 | RegistryError::BucketChanging => RegistryError::Unavailable {
-                    outcome: crate::replication::Outcome::Unknown,
+                    outcome: quorate_cluster::tables::Outcome::Unknown,
                     reason,
                 },
                 _ => RegistryError::Refused { reason },

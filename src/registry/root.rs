@@ -9,7 +9,7 @@
 //! - *The configured ID belongs to an existing ordinary credential.* That credential receives the
 //!   configured secret and keeps its buckets.
 
-use crate::replication::TableId;
+use quorate_cluster::tables::TableId;
 
 use super::changes::RegistryRequest;
 use super::credentials::check_credential;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::causality::HybridTime;
-use crate::codec::{Format, FormatError, decode_message};
-use crate::env::UnixMillis;
-use crate::replication::{Level, Record, TableId, Version};
-use crate::types::BucketId;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::{Format, FormatError, decode_message};
+use quorate_base::env::UnixMillis;
+use quorate_base::types::BucketId;
+use quorate_cluster::tables::{Level, Record, TableId, Version};
 
 use super::lock_rule::LockRule;
 use super::records::{BucketName, BucketRecord, OwnerId, Versioning};
@@ -235,12 +235,12 @@ mod tests {
     use std::sync::Arc;
 
     use super::{BucketRow, BucketState, CredentialRow, Quota, RateLimits};
-    use crate::causality::{Actor, HybridTime, Stamp};
-    use crate::codec::encode_format;
-    use crate::env::UnixMillis;
-    use crate::registry::{OwnerId, Versioning};
-    use crate::replication::{Level, Version};
-    use crate::types::{BucketId, NodeId};
+    use crate::{OwnerId, Versioning};
+    use quorate_base::causality::{Actor, HybridTime, Stamp};
+    use quorate_base::codec::encode_format;
+    use quorate_base::env::UnixMillis;
+    use quorate_base::types::{BucketId, NodeId};
+    use quorate_cluster::tables::{Level, Version};
 
     fn version(node: u8, time: u64) -> Version {
         let node = NodeId::from_bytes([node; 16]);

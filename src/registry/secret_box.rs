@@ -3,7 +3,7 @@
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Prk, Salt};
 
-use crate::env::Entropy;
+use quorate_base::env::Entropy;
 
 /// Cipher for the secrets of credentials. During a rotation, it holds the keys of two cluster
 /// secrets.
@@ -207,7 +207,7 @@ impl DerivedKey {
 #[cfg(test)]
 mod tests {
     use super::SecretBox;
-    use crate::env::OsEntropy;
+    use quorate_base::env::OsEntropy;
 
     #[test]
     fn decryption_requires_the_same_cluster_secret_and_id() {

@@ -14,8 +14,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::replication::TableId;
-use crate::types::NodeId;
+use quorate_base::types::NodeId;
+use quorate_cluster::tables::TableId;
 
 use super::changes::{RegistryReply, RegistryRequest, call_peer};
 use super::error::RegistryError;

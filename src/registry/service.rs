@@ -3,9 +3,9 @@
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use crate::env::Worker;
-use crate::replication::{Coordinator, Repair, ReplicationError, RowLocks, Tables};
-use crate::types::BucketId;
+use quorate_base::env::Worker;
+use quorate_base::types::BucketId;
+use quorate_cluster::tables::{Coordinator, Repair, ReplicationError, RowLocks, Tables};
 
 use super::cache::RegistryCache;
 use super::deletion::EmptinessCheck;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::codec::murmur128;
-use crate::ring::{Layout, Partition};
-use crate::types::{BucketId, Key};
+use quorate_base::codec::murmur128;
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::{BucketId, Key};
 
 use super::records::BucketRecord;
 
@@ -20,13 +20,13 @@ fn shard_routing(bucket: BucketId, shard: u16) -> Bytes {
 }
 
 /// Returns the bucket that a routing key belongs to.
-pub(crate) fn bucket_of(routing: &[u8]) -> Option<BucketId> {
+pub fn bucket_of(routing: &[u8]) -> Option<BucketId> {
     let bytes: [u8; 16] = routing.get(..16)?.try_into().ok()?;
     Some(BucketId::from_bytes(bytes))
 }
 
 /// Returns the routing keys of all index shards of a bucket.
-pub(crate) fn shards(bucket: &BucketRecord) -> Vec<Bytes> {
+pub fn shards(bucket: &BucketRecord) -> Vec<Bytes> {
     (0..bucket.index_shards.max(1)).map(|shard| shard_routing(bucket.id, shard)).collect()
 }
 
@@ -42,6 +42,6 @@ fn shard_of(bucket: &BucketRecord, key: &[u8]) -> u16 {
 }
 
 /// Returns the routing key for an object and for its uploads and versions.
-pub(crate) fn routing_of(bucket: &BucketRecord, key: &Key) -> Bytes {
+pub fn routing_of(bucket: &BucketRecord, key: &Key) -> Bytes {
     shard_routing(bucket.id, shard_of(bucket, key.as_bytes()))
 }

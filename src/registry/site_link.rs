@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use crate::replication::Outcome;
+use quorate_cluster::tables::Outcome;
 
 use super::entries::{Entry, EntryDigest, EntryKey, PortableRow, StoredEntry};
 use super::error::RegistryError;

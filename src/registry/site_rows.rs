@@ -9,7 +9,7 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use parking_lot::{Mutex, RwLock};
 
-use crate::replication::Outcome;
+use quorate_cluster::tables::Outcome;
 
 use super::credentials::generate_credential;
 use super::entries::Manifest;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::membership::facts::OUTBOX_REVISION;
-use crate::replication::{Level, Outcome};
+use quorate_cluster::membership::facts::OUTBOX_REVISION;
+use quorate_cluster::tables::{Level, Outcome};
 
 use super::error::RegistryError;
 use super::records::{BucketRecord, Versioning};

@@ -20,8 +20,9 @@ use super::error::StoreError;
 use super::meta::{Batch, Cached, Durability, Family, KeyRange, MetaStore, Operation};
 use super::metrics::{COMMIT_GROUPS, COMMIT_LATENCY, COMMIT_QUEUE, COMMITS};
 use super::scan_cache::{ScanCache, ScanNumber, ScanSummaries, ScanSummary};
-use crate::codec::Crc32c;
-use crate::env::mutation::{Mutation, is_planted};
+use quorate_base::codec::Crc32c;
+use quorate_base::env::log;
+use quorate_base::env::mutation::{Mutation, is_planted};
 
 /// Number of striped key locks. Updates of two keys on the same stripe wait for each other.
 const LOCK_STRIPES: usize = 256;
@@ -402,7 +403,7 @@ impl QueuedWriter for Committer {
             match written {
                 Ok(()) => self.finish(group),
                 Err(error) => {
-                    tracing::error!(%error, batches = group.batches.len(), "row commits failed");
+                    log::error!(%error, batches = group.batches.len(), "row commits failed");
                     self.fail(group, error.into_stopped());
                 }
             }

@@ -8,6 +8,7 @@
 //! rejects all writes until the node restarts. Clients therefore get only the descriptors that
 //! files never need.
 
+use quorate_base::env::log;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::Semaphore;
 
@@ -34,7 +35,7 @@ pub fn raise_descriptor_limit() -> u64 {
     if limit.current != limit.maximum {
         let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
         if let Err(error) = setrlimit(Resource::Nofile, raised) {
-            tracing::warn!(%error, "failed to raise the open file limit");
+            log::warn!(%error, "failed to raise the open file limit");
         }
     }
     current_limit()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 
-use crate::env::{TaskHandle, Tasks, blocking};
+use quorate_base::env::{TaskHandle, Tasks, blocking};
 
 /// A writer that drains its own queue.
 pub(super) trait QueuedWriter: Send + Sync + 'static {

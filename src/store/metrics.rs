@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge};
 
-use crate::env::metrics;
+use quorate_base::env::metrics;
 
 pub(super) static COMMITS: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter("quorate_store_commits_total", "Number of row commits that were made durable.")

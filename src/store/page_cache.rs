@@ -23,7 +23,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustix::fs::{Advice, OFlags, fadvise, fcntl_getfl, fcntl_setfl};
 
-use crate::env::{Clock, Monotonic, OsClock};
+use quorate_base::env::{Clock, Monotonic, OsClock, log};
 
 /// A disk counts as stalled while one of its operations has been running for this long.
 const STALLED_AFTER: Duration = Duration::from_millis(500);
@@ -51,7 +51,7 @@ static MAY_QUERY: LazyLock<bool> = LazyLock::new(|| {
     let may_query =
         is_set("QUORATE_PAGE_CACHE_QUERIES") || !is_set("INVOCATION_ID") || !is_filtered();
     if !may_query {
-        tracing::warn!(
+        log::warn!(
             "the fast path for cached reads was disabled because the systemd unit filters system calls; install \
              the quorate.service of this release"
         );
@@ -201,7 +201,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::{Clock, DiskActivity, Pages, STALLED_AFTER};
-    use crate::store::{Create, Disk, DiskFile, OsDisk};
+    use crate::{Create, Disk, DiskFile, OsDisk};
 
     const CHUNK: usize = 256 << 10;
     const CHUNKS: u64 = 64;

@@ -33,6 +33,7 @@ use super::os_disk::retry_while_locked;
 use super::rocks_options::{InlineStorage, MetaOptions, database_options, family_options};
 use super::rocks_stats::{BLOB_BYTES, EngineStats, sum_property};
 use super::wal_markers::WalMarkers;
+use quorate_base::env::log;
 
 /// The prefix of RocksDB's error messages for a bad checksum or format.
 const CORRUPTION_PREFIX: &str = "Corruption: ";
@@ -79,7 +80,7 @@ impl RocksMeta {
         std::fs::create_dir_all(path).map_err(|error| StoreError::io("create", path, &error))?;
         // Cargo reads these flags from .cargo/config.toml, but not when it installs from a URL.
         if cfg!(all(target_arch = "x86_64", not(target_feature = "sse4.2"))) {
-            tracing::warn!(
+            log::warn!(
                 "RocksDB was built without hardware checksums, which makes them 30 times slower; \
                  rebuild with RUSTFLAGS='-C target-cpu=x86-64-v2 -C target-feature=+pclmulqdq'"
             );
@@ -115,7 +116,7 @@ impl RocksMeta {
         match error.kind() {
             ErrorKind::Corruption => {
                 CORRUPT_ROWS.inc();
-                tracing::error!(path = %path.display(), reason, "failed to read a corrupt row");
+                log::error!(path = %path.display(), reason, "failed to read a corrupt row");
                 StoreError::Damaged { path, reason }
             }
             _ => StoreError::Io { action: "read rows in", path, reason },
@@ -350,7 +351,7 @@ impl DatabaseOpener<'_> {
             match self.has_all_synced(mode) {
                 Ok(true) => {
                     let path = self.path.display();
-                    tracing::warn!(%path, %open_failure, "dropped torn, unsynced writes at the end of the write-ahead log");
+                    log::warn!(%path, %open_failure, "dropped torn, unsynced writes at the end of the write-ahead log");
                     return self.recover(mode).map_err(|error| open_error(self.path, &error));
                 }
                 // The first mode rejects a torn WAL if some column families have newer rows than
@@ -475,7 +476,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::{MetaOptions, RocksMeta};
-    use crate::store::{Batch, Durability, Family, MetaStore, StoreError};
+    use crate::{Batch, Durability, Family, MetaStore, StoreError};
 
     const ROWS: [&str; 3] = ["first row", "second row", "third row"];
     /// Number of times a row's key is repeated in its value, so that each record spans several WAL

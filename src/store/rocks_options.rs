@@ -13,7 +13,7 @@ use rocksdb::{
 
 use super::descriptors::table_files_max;
 use super::meta::{Family, decode_sum, encode_sum};
-use crate::types::ByteCount;
+use quorate_base::types::ByteCount;
 
 /// Background threads for flushes and compactions.
 const BACKGROUND_JOBS: i32 = 2;

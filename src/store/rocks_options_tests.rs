@@ -11,7 +11,7 @@ use super::{
     Batch, Cached, Durability, Family, InlineStorage, KeyRange, MetaOptions, MetaStore, RocksMeta,
     StoreError, Visit,
 };
-use crate::types::ByteCount;
+use quorate_base::types::ByteCount;
 
 const BODY_BYTES: usize = 4 << 10;
 

@@ -7,7 +7,7 @@ use rocksdb::{DB, properties};
 
 use super::descriptors::table_files_max;
 use super::meta::Family;
-use crate::env::metrics::{gauge, gauges};
+use quorate_base::env::metrics::{gauge, gauges};
 
 /// The property for the size of a column family's blob files, including their garbage.
 pub(super) const BLOB_BYTES: &str = "rocksdb.total-blob-file-size";

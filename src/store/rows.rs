@@ -11,7 +11,7 @@ use super::driver;
 use super::error::StoreError;
 use super::meta::{Batch, Cached, Family, KeyRange, MetaStore};
 use super::scan_cache::ScanCache;
-use crate::env::{TaskHandle, Tasks, blocking};
+use quorate_base::env::{TaskHandle, Tasks, blocking};
 
 /// One node's rows. Clones share one committer, which stops when the last clone is dropped.
 #[derive(Clone)]

@@ -9,7 +9,7 @@ use super::{
 };
 
 /// An immutable set of rows in memory. Reading a row whose value is an error returns that error.
-pub(crate) struct ReadOnlyMeta(pub(crate) BTreeMap<(Family, Bytes), Result<Bytes, StoreError>>);
+pub struct ReadOnlyMeta(pub BTreeMap<(Family, Bytes), Result<Bytes, StoreError>>);
 
 impl MetaStore for ReadOnlyMeta {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StoreError> {

@@ -10,7 +10,7 @@ use std::io::Read;
 
 use memchr::memmem;
 
-use crate::codec::Crc32c;
+use quorate_base::codec::Crc32c;
 
 /// Size of a WAL block. A record that crosses a block boundary continues after a new header.
 const BLOCK_BYTES: u64 = 32 << 10;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::ring::Layout;
+use quorate_base::ring::Layout;
 
 use super::plan::{DangerPolicy, Plan};
 use super::proposal::TopologyError;

@@ -8,10 +8,10 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::env::{NextStep, Step, Worker, probe};
-use crate::reconfiguration::{ReplicaAssignments, has_merged_enough};
-use crate::replication::{METADATA_PARTITION, ReplicationError};
-use crate::ring::{Epoch, Layout, Partition};
+use quorate_base::env::{NextStep, Step, Worker, log, probe};
+use quorate_base::reconfiguration::{ReplicaAssignments, has_merged_enough};
+use quorate_base::ring::{Epoch, Layout, Partition};
+use quorate_cluster::tables::{METADATA_PARTITION, ReplicationError};
 
 use super::service::Topology;
 
@@ -36,7 +36,7 @@ impl Topology {
         let Ok(layout) = self.coordinator.layout() else { return next.within(IDLE_INTERVAL) };
         let result = self.catch_up_all(&layout).await;
         if let Err(error) = &result {
-            tracing::warn!(%error, "failed to catch up newly assigned replicas; will retry");
+            log::warn!(%error, "failed to catch up newly assigned replicas; will retry");
         }
         let is_done = matches!(result, Ok(true));
         next.within(if is_done { IDLE_INTERVAL } else { RETRY_DELAY }).telling(&result)
@@ -165,7 +165,7 @@ impl Topology {
             return Ok(false);
         }
         local_assignments.note(METADATA_PARTITION, since).await?;
-        tracing::info!("this node became a metadata voter");
+        log::info!("this node became a metadata voter");
         Ok(true)
     }
 }

@@ -7,9 +7,9 @@
 
 use std::borrow::Cow;
 
-use crate::membership::facts::SCALING_REVISION;
-use crate::reconfiguration::{SplitBuilder, SplitError};
-use crate::ring::{Layout, LayoutDraft, MemberChange, Splits};
+use quorate_base::reconfiguration::{SplitBuilder, SplitError};
+use quorate_base::ring::{Layout, LayoutDraft, MemberChange, Splits};
+use quorate_cluster::membership::facts::SCALING_REVISION;
 
 use super::plan::DangerPolicy;
 use super::proposal::TopologyError;
@@ -17,7 +17,7 @@ use super::report::{LayoutInfo, PlanReport};
 use super::service::Topology;
 
 /// The command that stages a doubling.
-pub(crate) const DOUBLING_COMMAND: &str = "quorate layout stage double-partitions";
+pub const DOUBLING_COMMAND: &str = "quorate layout stage double-partitions";
 
 /// The number of ring partitions per storage node below which a plan suggests a doubling.
 const PARTITIONS_PER_NODE_MIN: usize = 32;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::env::{NextStep, Step, Worker};
-use crate::reconfiguration::{MoveProgress, StepInput, advance_with_min_length};
-use crate::ring::Layout;
-use crate::types::NodeId;
+use quorate_base::env::{NextStep, Step, Worker, log};
+use quorate_base::reconfiguration::{MoveProgress, StepInput, advance_with_min_length};
+use quorate_base::ring::Layout;
+use quorate_base::types::NodeId;
 
 use super::catch_up::is_rebalancing;
 use super::proposal::TopologyError;
@@ -50,7 +50,7 @@ impl Topology {
             Ok(true) | Err(TopologyError::Overtaken) => NextStep::after(STEP_INTERVAL / 4),
             Ok(false) => NextStep::after(STEP_INTERVAL),
             Err(error) => {
-                tracing::debug!(%error, "failed to decide the next layout; will retry");
+                log::debug!(%error, "failed to decide the next layout; will retry");
                 NextStep::after(STANDBY_INTERVAL).telling(&result)
             }
         }

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::env::{Monotonic, NextStep, Step, Worker};
-use crate::replication::{ReplicaSet, ReplicationError};
-use crate::ring::{Epoch, Layout, LayoutVersion, Partition};
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, log};
+use quorate_base::ring::{Epoch, Layout, LayoutVersion, Partition};
+use quorate_cluster::tables::{ReplicaSet, ReplicationError};
 
 use super::catch_up::is_rebalancing;
 use super::service::Topology;
@@ -73,7 +73,7 @@ impl Topology {
             match self.hand_off_partition(partition, epoch).await {
                 Ok(is_cleared) => is_done &= is_cleared,
                 Err(error) => {
-                    tracing::debug!(%partition, %error, "failed to hand off a partition; will retry");
+                    log::debug!(%partition, %error, "failed to hand off a partition; will retry");
                     self.state.lock().wait_reasons.insert(partition, error.to_string());
                     (is_done, result) = (false, Err(error));
                 }

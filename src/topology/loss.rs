@@ -8,12 +8,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::blob::fragment_write_quorum;
-use crate::registry::settings::KvMode;
-use crate::registry::{BucketRecord, shards};
-use crate::replication::{Level, ReplicaSet};
-use crate::ring::{LIST_LENGTH_MAX, Layout, Partition};
-use crate::types::{Code, NodeId, counted};
+use quorate_base::ring::{LIST_LENGTH_MAX, Layout, Partition};
+use quorate_base::types::{Code, NodeId, counted};
+use quorate_blob::fragment_write_quorum;
+use quorate_cluster::tables::{Level, ReplicaSet};
+use quorate_registry::settings::KvMode;
+use quorate_registry::{BucketRecord, shards};
 
 /// The maximum number of buckets that one message names.
 const NAMED_MAX: usize = 100;
@@ -246,9 +246,9 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::{Scheme, Severity, UnavailableNodes};
-    use crate::replication::{Level, ReplicaSet};
-    use crate::ring::{Capacity, Layout, Member, Partition, PartitionCount, Reassignment};
-    use crate::types::{ClusterId, NodeId, Zone};
+    use quorate_base::ring::{Capacity, Layout, Member, Partition, PartitionCount, Reassignment};
+    use quorate_base::types::{ClusterId, NodeId, Zone};
+    use quorate_cluster::tables::{Level, ReplicaSet};
 
     fn node(number: u8) -> NodeId {
         NodeId::from_bytes([number; 16])

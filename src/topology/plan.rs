@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::env::deadline_in;
-use crate::membership::{Liveness, PeerState, facts, member_of};
-use crate::replication::Outcome;
-use crate::ring::{
+use quorate_base::env::deadline_in;
+use quorate_base::ring::{
     Capacity, CommittedPlan, Layout, LayoutDraft, LayoutVersion, Member, MemberChange, OutMember,
     Rebalance,
 };
-use crate::types::{ByteCount, NodeId, Zone};
+use quorate_base::types::{ByteCount, NodeId, Zone};
+use quorate_cluster::membership::{Liveness, PeerState, facts, member_of};
+use quorate_cluster::tables::Outcome;
 
 use super::doubling::doubling_advice;
 use super::proposal::TopologyError;
@@ -325,7 +325,7 @@ impl Topology {
     pub(super) fn plan_report(&self, layout: &Layout, plan: &Plan) -> PlanReport {
         let movement = layout.movement(&plan.target, DEFAULT_REPLICATION_FACTOR);
         let (before, after) = (layout.report(), plan.target.report());
-        let partitions_of = |report: &crate::ring::LayoutReport, node| {
+        let partitions_of = |report: &quorate_base::ring::LayoutReport, node| {
             let of = report.nodes.iter().find(|it| it.node == node);
             u32::try_from(of.map_or(0, |it| it.partitions)).unwrap_or(u32::MAX)
         };

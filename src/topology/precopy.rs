@@ -10,11 +10,11 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::blob::RepairOrder;
-use crate::env::{NextStep, Step, Worker};
-use crate::replication::{ReplicaSet, ReplicationError};
-use crate::ring::{Layout, Partition};
-use crate::types::NodeId;
+use quorate_base::env::{NextStep, Step, Worker};
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::NodeId;
+use quorate_blob::RepairOrder;
+use quorate_cluster::tables::{ReplicaSet, ReplicationError};
 
 use super::service::Topology;
 

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::codec::{decode_format, encode_format};
-use crate::env::probe;
-use crate::membership::{BootstrapError, LAYOUT_BYTES_MAX};
-use crate::replication::{
+use quorate_base::codec::{decode_format, encode_format};
+use quorate_base::env::probe;
+use quorate_base::ring::{Layout, LayoutDraft, LayoutError, LayoutVersion, Partition};
+use quorate_cluster::membership::{BootstrapError, LAYOUT_BYTES_MAX};
+use quorate_cluster::tables::{
     ChangeOutcome, NewRow, Outcome, ReadDetail, ReplicationError, RowContents, RowKey, RowToChange,
     TableId,
 };
-use crate::ring::{Layout, LayoutDraft, LayoutError, LayoutVersion, Partition};
 
 use super::record::LayoutRow;
 use super::service::Topology;

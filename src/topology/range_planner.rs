@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::env::{Monotonic, NextStep, Step, Worker, probe};
-use crate::reconfiguration::SplitBuilder;
-use crate::registry::{BucketRecord, shards};
-use crate::replication::Level;
-use crate::ring::{
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, probe};
+use quorate_base::reconfiguration::SplitBuilder;
+use quorate_base::ring::{
     CommittedPlan, Layout, LayoutDraft, LayoutVersion, RANGES_MAX, Rebalance, ShardRange, Splits,
 };
+use quorate_cluster::tables::Level;
+use quorate_registry::{BucketRecord, shards};
 
 use super::plan::HISTORY_MAX;
 use super::proposal::TopologyError;
@@ -135,7 +135,7 @@ impl Topology {
         let mut builder = SplitBuilder::new(layout, self.layout_nonce()).ok()?;
         for (routing, n, wanted) in changes {
             if let Err(error) = builder.set_replicas(&routing, n, wanted) {
-                tracing::debug!(%error, "deferred a change to the metadata replicas of a bucket");
+                log::debug!(%error, "deferred a change to the metadata replicas of a bucket");
             }
         }
         builder.finish()

@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 
-use crate::replication::{KeyIntervals, TableId, scan_ranges};
-use crate::ring::{ShardSegment, is_valid_boundary};
-use crate::store::{Family, MetaStore, StoreError, Visit};
+use quorate_base::ring::{ShardSegment, is_valid_boundary};
+use quorate_cluster::tables::{KeyIntervals, TableId, scan_ranges};
+use quorate_store::{Family, MetaStore, StoreError, Visit};
 
 /// The column families that make up the size of a segment, with the table whose keys they use.
 /// Uploads are omitted, because their rows are temporary.

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use crate::codec::{Format, FormatError, decode_format};
-use crate::replication::{Record, TableId, Version};
-use crate::ring::{Layout, LayoutVersion};
+use quorate_base::codec::{Format, FormatError, decode_format};
+use quorate_base::ring::{Layout, LayoutVersion};
+use quorate_cluster::tables::{Record, TableId, Version};
 
 /// The most recently decided layout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,9 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::membership::facts;
-use crate::ring::Layout;
-use crate::types::{Code, NodeId, ReencodingProgress};
+use quorate_base::ring::Layout;
+use quorate_base::types::{Code, NodeId, ReencodingProgress};
+use quorate_cluster::membership::facts;
 
 use super::service::{MemberProgress, Topology};
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::membership::{Liveness, PeerState, facts};
-use crate::replication::ReplicaSet;
-use crate::ring::{Layout, MemberChange, Partition, Reassignment};
-use crate::types::{ByteCount, NodeId, ReencodingProgress, Zone};
+use quorate_base::ring::{Layout, MemberChange, Partition, Reassignment};
+use quorate_base::types::{ByteCount, NodeId, ReencodingProgress, Zone};
+use quorate_cluster::membership::{Liveness, PeerState, facts};
+use quorate_cluster::tables::ReplicaSet;
 
 use super::catch_up::is_rebalancing;
 use super::doubling::staged_doubling;

@@ -3,11 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::membership::{PeerState, facts};
-use crate::registry::bucket_of;
-use crate::replication::ReplicaSet;
-use crate::ring::{Layout, NodeReport};
-use crate::types::NodeId;
+use quorate_base::ring::{Layout, NodeReport};
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::{PeerState, facts};
+use quorate_cluster::tables::ReplicaSet;
+use quorate_registry::bucket_of;
 
 use super::loss::{UnavailableNodes, bucket_list};
 use super::plan::has_startup_facts;
@@ -190,9 +190,9 @@ pub(super) fn check_size(before: usize, after: usize, limit: usize) -> Result<()
 #[cfg(test)]
 mod tests {
     use super::{check_size, overloads};
-    use crate::membership::MEMBERS_MAX;
-    use crate::ring::{Capacity, Layout, Member, PartitionCount};
-    use crate::types::{ClusterId, NodeId, Zone};
+    use quorate_base::ring::{Capacity, Layout, Member, PartitionCount};
+    use quorate_base::types::{ClusterId, NodeId, Zone};
+    use quorate_cluster::membership::MEMBERS_MAX;
 
     fn members(zones: &[(u8, &str)]) -> Vec<Member> {
         let member = |(number, zone): &(u8, &str)| Member {

@@ -10,16 +10,16 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, RwLock};
 
-use crate::blob::Blobs;
-use crate::codec::{decode_message, encode_message};
-use crate::env::{Worker, deadline_in};
-use crate::membership::{Liveness, Membership};
-use crate::net::{HandlerError, Message, ServiceId};
-use crate::reconfiguration::{MoveProgress, ReplicaAssignments};
-use crate::registry::Registry;
-use crate::replication::{Coordinator, Hints, METADATA_PARTITION, Repair};
-use crate::ring::{Epoch, Layout, LayoutVersion, Partition, Reassignment};
-use crate::types::NodeId;
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::{Worker, deadline_in, log};
+use quorate_base::reconfiguration::{MoveProgress, ReplicaAssignments};
+use quorate_base::ring::{Epoch, Layout, LayoutVersion, Partition, Reassignment};
+use quorate_base::types::NodeId;
+use quorate_blob::Blobs;
+use quorate_cluster::membership::{Liveness, Membership};
+use quorate_cluster::tables::{Coordinator, Hints, METADATA_PARTITION, Repair};
+use quorate_network::net::{HandlerError, Message, ServiceId};
+use quorate_registry::Registry;
 
 use super::handoff::{CompletedSweep, HandoffState};
 use super::healing::{Healer, VoterView};
@@ -85,7 +85,7 @@ pub(super) struct RebalanceState {
     /// The partitions that this node will gain and has copied at least once.
     pub(super) copied_once: BTreeSet<Partition>,
     /// The partitions that this node will gain, with the time at which each was last fully copied.
-    pub(super) precopied: BTreeMap<Partition, crate::env::Monotonic>,
+    pub(super) precopied: BTreeMap<Partition, quorate_base::env::Monotonic>,
     /// Assigned partitions, with the epoch in which this node merged the rows of the previous
     /// replicas.
     pub(super) settled: BTreeMap<Partition, Epoch>,
@@ -96,11 +96,11 @@ pub(super) struct RebalanceState {
     /// A human-readable reason for each partition that is waiting.
     pub(super) wait_reasons: BTreeMap<Partition, String>,
     /// The time at which each unfinished join was first seen.
-    pub(super) joining_since: BTreeMap<(Partition, Epoch), crate::env::Monotonic>,
+    pub(super) joining_since: BTreeMap<(Partition, Epoch), quorate_base::env::Monotonic>,
     /// The responses to the last survey of uncounted replicas.
     pub(super) uncounted: UncountedReplicas,
     /// The current layout version, and when it was first seen.
-    pub(super) last_step: Option<(LayoutVersion, crate::env::Monotonic)>,
+    pub(super) last_step: Option<(LayoutVersion, quorate_base::env::Monotonic)>,
 }
 
 /// The service that runs this node's part of membership changes. Cloning is cheap.
@@ -214,7 +214,7 @@ impl Topology {
                 Some(MemberProgress { progress: Some(progress), transfer })
             }
             TopologyResponse::OtherLayout { version, transfer } => {
-                tracing::debug!(%node, %version, "a member reported a different layout version");
+                log::debug!(%node, %version, "a member reported a different layout version");
                 Some(MemberProgress { progress: None, transfer })
             }
             TopologyResponse::Uncounted { .. } | TopologyResponse::View { .. } => None,

@@ -21,13 +21,13 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use tokio::sync::Notify;
 
-use crate::env::{NextStep, Step, Worker, metrics, probe};
-use crate::membership::facts::SCALING_REVISION;
-use crate::reconfiguration::{SplitBuilder, SplitError};
-use crate::registry::{bucket_of, shards};
-use crate::replication::{ReplicaSet, ReplicationError};
-use crate::ring::{Layout, ShardSegment};
-use crate::types::ByteCount;
+use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
+use quorate_base::reconfiguration::{SplitBuilder, SplitError};
+use quorate_base::ring::{Layout, ShardSegment};
+use quorate_base::types::ByteCount;
+use quorate_cluster::membership::facts::SCALING_REVISION;
+use quorate_cluster::tables::{ReplicaSet, ReplicationError};
+use quorate_registry::{bucket_of, shards};
 
 use super::proposal::TopologyError;
 use super::range_size;
@@ -129,7 +129,7 @@ impl Topology {
         if state.pending.is_empty() {
             let surveyed = self.survey(&layout, size, state).await;
             if let Err(error) = &surveyed {
-                tracing::warn!(%error, "failed to measure the index shards; will retry");
+                log::warn!(%error, "failed to measure the index shards; will retry");
                 return next.within(interval).telling(&surveyed);
             }
         }
@@ -238,7 +238,7 @@ impl Topology {
                 PendingChange::DropDeletedShard { routing } => builder.drop_deleted_shard(routing),
             };
             if let Err(error) = &result {
-                tracing::debug!(%error, "deferred a change to the ranges of an index shard");
+                log::debug!(%error, "deferred a change to the ranges of an index shard");
             }
             // Only a survey finds the deleted shards whose removal makes room for more ranges, and
             // no survey starts while a change is pending.
@@ -252,7 +252,7 @@ impl Topology {
         if splits > 0 {
             probe::sometimes("an index shard is split");
             SPLITS.inc_by(splits);
-            tracing::info!(splits, ranges = layout.range_count(), "split index shards into ranges");
+            log::info!(splits, ranges = layout.range_count(), "split index shards into ranges");
         }
         // The next survey finds the deferred changes again.
         pending.clear();

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::membership::facts;
-use crate::replication::ReplicaSet;
-use crate::ring::Layout;
-use crate::types::NodeId;
+use quorate_base::ring::Layout;
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::facts;
+use quorate_cluster::tables::ReplicaSet;
 
 use super::precopy::CONCURRENT_COPIES;
 use super::service::{DEFAULT_REPLICATION_FACTOR, Topology};

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::ring::{Layout, Partition, Reassignment};
-use crate::types::NodeId;
+use quorate_base::ring::{Layout, Partition, Reassignment};
+use quorate_base::types::NodeId;
 
 use super::service::Topology;
 

@@ -3,15 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use quorate::causality::HybridTime;
-use quorate::consensus::rules::{
+use quorate_base::causality::HybridTime;
+use quorate_base::consensus::rules::{
     AcceptorBallots, AttemptEvidence, OperationKind, ProductionRules, Rules, Verdict,
 };
-use quorate::consensus::{
+use quorate_base::consensus::{
     Ballot, BallotLookup, Change, Decision, HistoryCoverage, Intent, Lineage, PartitionVoteState,
     VoterConfig, VoterConfigNumber,
 };
-use quorate::types::NodeId;
+use quorate_base::types::NodeId;
 
 use crate::history::RegisterOperation;
 use crate::world::ModelState;
@@ -20,7 +20,7 @@ use crate::world::ModelState;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Content(pub(crate) u8);
 
-impl quorate::consensus::Content for Content {
+impl quorate_base::consensus::Content for Content {
     fn is_deleted(&self) -> bool {
         false
     }

@@ -4,7 +4,7 @@
 //! that acceptors keep no history. "A key from before" was written before its bucket switched to
 //! strong consistency.
 
-use quorate::consensus::{Acceptor, Outcome};
+use quorate_base::consensus::{Acceptor, Outcome};
 
 use crate::plan::{
     ExpectedState, Mutation, Plan, blind, create, delete, put, read, renewal, swap, version,

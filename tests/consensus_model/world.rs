@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate::causality::HybridTime;
-use quorate::consensus::{
+use quorate_base::causality::HybridTime;
+use quorate_base::consensus::{
     AcceptHistory, Accepted, Acceptor, AcceptorRequest, AcceptorResponse, Ballot, Effect, Intent,
     ObservedValue, Outcome, PartitionVoteState, Proposer, RegisterValue, Request, RetryMode, Step,
     VoteMemory, VoterConfig, VoterConfigNumber, majority,
 };
-use quorate::types::OperationId;
+use quorate_base::types::OperationId;
 use stateright::{Model, Property};
 
 use crate::history::{Event, ObservedResult, RegisterOperation, is_linearizable};
@@ -859,7 +859,7 @@ impl ModelState {
 
     /// Checks P2 and P3 on the acceptors' current values and histories.
     fn check_chain(&mut self) {
-        let mut accepted: Vec<(Ballot, u8, &quorate::consensus::Lineage)> = Vec::new();
+        let mut accepted: Vec<(Ballot, u8, &quorate_base::consensus::Lineage)> = Vec::new();
         let mut has_conflict = false;
         for node in &self.nodes {
             let now = node.acceptor.accepted().map(|at| (at.ballot, &at.cell.lineage));
@@ -879,7 +879,7 @@ impl ModelState {
         });
         accepted.retain(|(_, count, _)| *count >= 2);
         accepted.sort_by_key(|(ballot, ..)| *ballot);
-        let follows = |pair: &[(Ballot, u8, &quorate::consensus::Lineage)]| {
+        let follows = |pair: &[(Ballot, u8, &quorate_base::consensus::Lineage)]| {
             let (before, after) = (pair[0].2.operations(), pair[1].2.operations());
             let extends =
                 after.split_last().is_some_and(|(_, rest)| rest == before || rest.is_empty());

@@ -10,12 +10,12 @@ use super::message::{
     ExchangeReport, OperatorCommand, RepairOperation, RepairReply, RepairRequest, TreeId, TreeRoot,
 };
 use super::verification::{Verification, VerificationState};
-use crate::causality::HybridTime;
-use crate::fuzz::{Target, messages, stored_values};
-use crate::replication::replica::message::QuorumStatus;
-use crate::replication::replica::table::TableId;
-use crate::ring::Partition;
-use crate::types::NodeId;
+use crate::tables::replica::message::QuorumStatus;
+use crate::tables::replica::table::TableId;
+use quorate_base::causality::HybridTime;
+use quorate_base::ring::Partition;
+use quorate_base::types::NodeId;
+use quorate_fuzz::{Target, messages, stored_values};
 
 const TIME: HybridTime = HybridTime(1 << 56);
 const TREE: TreeId = TreeId { table: TableId::Objects, n: 3 };
@@ -31,7 +31,7 @@ fn verification() -> Verification {
 
 #[test]
 fn requests() {
-    let root = crate::merkle::LeafSums::default().root();
+    let root = quorate_base::merkle::LeafSums::default().root();
     let operations = [
         RepairOperation::Compare { roots: vec![TreeRoot { tree: TREE, root }], exchange: TIME },
         RepairOperation::Leaves { tree: TREE },

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::Event;
 use super::redaction::{redact_path, redact_query, redact_url};
-use crate::fuzz::Target;
+use quorate_fuzz::Target;
 
 const URLS: [&str; 3] = [
     "prefix=a%2F&versionId=1&X-Amz-Date=20260101T000000Z&X-Amz-Signature=0123",

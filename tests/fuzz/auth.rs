@@ -5,7 +5,7 @@ use super::aws_examples_tests::find;
 use super::credential_scope::SignatureFields;
 use super::verify::Authenticator;
 use super::{RequestParts, dates, percent};
-use crate::fuzz::{Target, parse_request_headers};
+use quorate_fuzz::{Target, parse_request_headers};
 
 /// AWS's example requests for header and query signatures, including one for Signature Version 2.
 const REQUESTS: [&str; 4] = [

@@ -8,10 +8,10 @@ use super::extent::{ErasureCoding, ExtentRecord, ObjectName, Origin};
 use super::extent_row::ExtentRow;
 use super::fetch_queue::{FetchEntry, FetchReason, FetchRow};
 use super::wire::{BlobReply, BlobRequest, FragmentClaim, FragmentHeader, PieceHeader};
-use crate::causality::HybridTime;
-use crate::codec::Crc32c;
-use crate::fuzz::{Target, messages, stored_values};
-use crate::types::{ExtentId, NodeId};
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::Crc32c;
+use quorate_base::types::{ExtentId, NodeId};
+use quorate_fuzz::{Target, messages, stored_values};
 
 const EXTENT: ExtentId = ExtentId::from_bytes([9; 16]);
 const NODE: NodeId = NodeId::from_bytes([8; 16]);

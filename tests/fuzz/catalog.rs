@@ -13,15 +13,19 @@ use super::objects::decode_manifest;
 use super::rows::{ObjectRow, UploadRow};
 use super::rows::{VersionContents, VersionId, VersionName, VersionRow};
 use super::values::{KvRow, KvValue};
-use crate::blob::{ExtentRef, ObjectName};
-use crate::causality::{Actor, CausalContext, Dot, HybridTime, Stamp};
-use crate::codec::{decode_format, encode_format, encode_message};
-use crate::env::UnixMillis;
-use crate::fuzz::{Target, fixtures, messages, outcome_of, rows, stored_values};
-use crate::registry::RegistryError;
-use crate::replication::{Outcome, Record, Version};
-use crate::ring::Partition;
-use crate::types::{BucketId, ExtentId, Key, NodeId, UploadId};
+use quorate_base::causality::{Actor, CausalContext, Dot, HybridTime, Stamp};
+use quorate_base::codec::{decode_format, encode_format, encode_message};
+use quorate_base::env::UnixMillis;
+use quorate_base::ring::Partition;
+use quorate_base::types::{BucketId, ExtentId, Key, NodeId, UploadId};
+use quorate_blob::{ExtentRef, ObjectName};
+use quorate_cluster::tables::{Outcome, Record, Version};
+use quorate_fuzz::{Target, fixtures, messages, outcome_of, stored_values};
+use quorate_registry::RegistryError;
+
+use self::rows::rows;
+
+mod rows;
 
 const TIME: HybridTime = HybridTime(1 << 56);
 
@@ -175,12 +179,12 @@ fn requests_and_responses() {
             CatalogRequest::PurgeFloor { partition: 7, bounds_changes: 2 },
             CatalogRequest::References {
                 queries: vec![super::messages::ReferenceQuery {
-                    object: crate::blob::ObjectName {
+                    object: quorate_blob::ObjectName {
                         routing: bytes(b"routing"),
                         sort: bytes(b"sort"),
                     },
                     n: 3,
-                    extents: vec![crate::types::ExtentId::from_bytes([7; 16])],
+                    extents: vec![quorate_base::types::ExtentId::from_bytes([7; 16])],
                 }],
             },
             CatalogRequest::Lost { routing: bytes(b"routing"), sort: bytes(b"sort") },

@@ -4,8 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use super::{Actor, CausalContext, Dot, HybridTime, VersionVector};
-use crate::fuzz::{Target, outcome_of};
 use crate::types::NodeId;
+use quorate_fuzz::{Target, outcome_of};
 
 const SCOPE: &[u8] = b"bucket/key";
 

@@ -1,7 +1,7 @@
 //! Fuzz target for byte-level deltas.
 
 use super::{DeltaError, apply_delta, encode_delta};
-use crate::fuzz::{Target, fixture};
+use quorate_fuzz::{Target, fixture};
 
 /// The limit on the length of a result, in bytes.
 const LIMIT: usize = 1 << 16;

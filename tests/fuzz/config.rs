@@ -3,8 +3,8 @@
 use std::fs;
 
 use super::Config;
-use crate::fuzz::{Target, outcome_of};
-use crate::types::ByteCount;
+use quorate_base::types::ByteCount;
+use quorate_fuzz::{Target, outcome_of};
 
 const DICTIONARY: [&str; 24] = [
     "[node]\n",
@@ -34,7 +34,7 @@ const DICTIONARY: [&str; 24] = [
 ];
 
 fn path(name: &str) -> std::path::PathBuf {
-    std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(name)
+    std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(name)
 }
 
 #[test]

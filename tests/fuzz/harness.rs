@@ -1,12 +1,13 @@
 //! Seeded mutation fuzzer for all parsers of untrusted input.
 //!
-//! Each area has a file in this directory. The file is compiled into the library's unit tests as a
+//! Each area has a file in this directory. The file is compiled into its crate's unit tests as a
 //! child of that area's module, so it can call private parsers. A target mutates the output of the
 //! real encoders. It checks that the parser does not panic, stays within memory and time limits,
 //! and decodes a re-encoded value consistently. An input with a new outcome is added to the corpus.
 //!
 //! `FUZZ_SECONDS` sets the duration of each target, and `FUZZ_SEED` sets the random seed. A failure
 //! prints its input.
+#![expect(clippy::unwrap_used, reason = "a fuzz target fails by panicking")]
 #![expect(clippy::disallowed_methods, reason = "the harness measures real parsing time")]
 
 use std::collections::BTreeSet;
@@ -19,13 +20,9 @@ use rand::{Rng, SeedableRng};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::causality::{Actor, HybridTime, Stamp};
-use crate::codec::{Format, decode_format, decode_message, encode_format, encode_message};
-use crate::replication::{Record, Version};
-use crate::types::NodeId;
+use quorate_base::codec::{Format, decode_format, decode_message, encode_format, encode_message};
 
 #[cfg(feature = "guided-fuzzing")]
-#[path = "guided.rs"]
 mod guided;
 
 /// jemalloc, which provides per-thread allocation counters.
@@ -83,7 +80,7 @@ const MSGPACK_EDGE_CASES: [&[u8]; 14] = [
 ];
 
 /// A fuzz target for one parser.
-pub(crate) struct Target {
+pub struct Target {
     name: &'static str,
     corpus: Vec<Vec<u8>>,
     words: Vec<Vec<u8>>,
@@ -93,7 +90,7 @@ pub(crate) struct Target {
 
 impl Target {
     /// Creates a target for MessagePack or another binary format.
-    pub(crate) fn binary(name: &'static str, corpus: impl IntoIterator<Item = Vec<u8>>) -> Self {
+    pub fn binary(name: &'static str, corpus: impl IntoIterator<Item = Vec<u8>>) -> Self {
         let words = MSGPACK_EDGE_CASES.iter().map(|word| word.to_vec()).collect();
         // Serde preallocates up to 1 MiB for a vector before it reads the first element.
         let memory = (16 << 20, 512);
@@ -101,7 +98,7 @@ impl Target {
     }
 
     /// Creates a target for a text format. `words` is the dictionary of significant tokens.
-    pub(crate) fn text<'a>(
+    pub fn text<'a>(
         name: &'static str,
         corpus: impl IntoIterator<Item = String>,
         words: impl IntoIterator<Item = &'a str>,
@@ -112,7 +109,7 @@ impl Target {
     }
 
     /// Fuzzes `read`, which must return a short description of the outcome for each input.
-    pub(crate) fn run(mut self, mut read: impl FnMut(&[u8]) -> String) {
+    pub fn run(mut self, mut read: impl FnMut(&[u8]) -> String) {
         assert!(!self.corpus.is_empty(), "target {} has an empty seed corpus", self.name);
         #[cfg(feature = "guided-fuzzing")]
         if let Some(directory) = std::env::var_os("FUZZ_FOLDER") {
@@ -277,7 +274,7 @@ fn normalize_outcome(outcome: &str) -> String {
 }
 
 /// Decodes a stored value and checks that its encoding is stable across a round trip.
-pub(crate) fn check_stored<T: Format>(bytes: &[u8]) -> Result<T, String> {
+pub fn check_stored<T: Format>(bytes: &[u8]) -> Result<T, String> {
     let value = decode_format::<T>(bytes).map_err(|error| error.to_string())?;
     let again = encode_format(&value).unwrap();
     let twice = decode_format::<T>(&again).unwrap();
@@ -286,7 +283,7 @@ pub(crate) fn check_stored<T: Format>(bytes: &[u8]) -> Result<T, String> {
 }
 
 /// Decodes a message and checks that its encoding is stable across a round trip.
-pub(crate) fn check_message<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub fn check_message<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let value = decode_message::<T>(bytes).map_err(|error| error.to_string())?;
     let again = encode_message(&value).unwrap();
     let twice = decode_message::<T>(&again).unwrap();
@@ -295,25 +292,25 @@ pub(crate) fn check_message<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Re
 }
 
 /// Describes the outcome of parsing an input.
-pub(crate) fn outcome_of<T, E: std::fmt::Display>(result: Result<T, E>) -> String {
+pub fn outcome_of<T, E: std::fmt::Display>(result: Result<T, E>) -> String {
     result.map_or_else(|error| error.to_string(), |_| "accepted".to_owned())
 }
 
 /// Fuzzes the decoder of a stored type.
-pub(crate) fn stored_values<T: Format>(name: &'static str, values: &[T]) {
+pub fn stored_values<T: Format>(name: &'static str, values: &[T]) {
     let corpus: Vec<_> = values.iter().map(|value| encode_format(value).unwrap()).collect();
     Target::binary(name, corpus).run(|bytes| outcome_of(check_stored::<T>(bytes)));
 }
 
 /// Fuzzes the decoder of a message type.
-pub(crate) fn messages<T: Serialize + DeserializeOwned>(name: &'static str, values: &[T]) {
+pub fn messages<T: Serialize + DeserializeOwned>(name: &'static str, values: &[T]) {
     let corpus: Vec<_> = values.iter().map(|value| encode_message(value).unwrap()).collect();
     Target::binary(name, corpus).run(|bytes| outcome_of(check_message::<T>(bytes)));
 }
 
 /// Parses a line with the method and target, followed by header lines. Returns `None` if an HTTP
 /// server would reject the request.
-pub(crate) fn parse_request_headers(lines: &[u8]) -> Option<http::request::Parts> {
+pub fn parse_request_headers(lines: &[u8]) -> Option<http::request::Parts> {
     let mut lines = lines.split(|byte| *byte == b'\n');
     let (method, target) = std::str::from_utf8(lines.next()?).ok()?.split_once(' ')?;
     let mut request = http::Request::builder().method(method).uri(target);
@@ -325,8 +322,8 @@ pub(crate) fn parse_request_headers(lines: &[u8]) -> Option<http::request::Parts
 }
 
 /// Loads a file from `tests/fixtures`, written by this release or an older one.
-pub(crate) fn fixture(name: &str) -> Vec<u8> {
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures").join(name);
+pub fn fixture(name: &str) -> Vec<u8> {
+    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures").join(name);
     hex::decode(std::fs::read_to_string(path).unwrap().trim()).unwrap()
 }
 
@@ -346,35 +343,6 @@ fn harness_detects_panics_and_excessive_allocation() {
 }
 
 /// Loads several fixtures in format 1.
-pub(crate) fn fixtures(names: &[&str]) -> Vec<Vec<u8>> {
+pub fn fixtures(names: &[&str]) -> Vec<Vec<u8>> {
     names.iter().map(|name| fixture(&format!("format-1/{name}.hex"))).collect()
-}
-
-/// Fuzzes a row type. Each decoded row is merged with the previous row in both orders. The merged
-/// rows are passed to `inspect`, which exercises their accessors.
-pub(crate) fn rows<R: Record>(name: &'static str, corpus: Vec<Vec<u8>>, inspect: impl Fn(&R)) {
-    let node = NodeId::from_bytes([1; 16]);
-    let (actor, stamp) = (Actor { node, boot: 2, stint: 3 }, Stamp { time: HybridTime(7), node });
-    let mut last: R = decode_format(&corpus[0]).unwrap();
-    Target::binary(name, corpus).run(|bytes| {
-        let row = match check_stored::<R>(bytes) {
-            Ok(row) => row,
-            Err(error) => return error,
-        };
-        inspect(&row);
-        let _facts = (row.inline(), row.is_tombstone(), row.names_extents(), row.bucket_epoch());
-        let merged = last.clone().merge(row.clone());
-        let again = check_stored::<R>(&encode_format(&merged).unwrap());
-        assert!(again.is_ok(), "a merged row must be storable");
-        let other = row.clone().merge(last.clone());
-        assert_eq!(merged.version().order(), other.version().order());
-        inspect(&merged);
-        let versioned = row
-            .clone()
-            .minted(Some(&last), &mut |current| Version::succeed(current, actor, stamp, 0));
-        let rejected = versioned.refusal(Some(&last)).is_some();
-        inspect(&versioned);
-        last = row;
-        format!("accepted {rejected}")
-    });
 }

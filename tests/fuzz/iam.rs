@@ -5,8 +5,8 @@ use super::page::Page;
 use super::params::Params;
 use super::sts::split_arn;
 use super::xml::Xml;
-use crate::auth::Query;
-use crate::fuzz::Target;
+use quorate_fuzz::Target;
+use quorate_network::signature::Query;
 
 const BODIES: [&str; 4] = [
     "Action=CreateUser&Version=2010-05-08&UserName=a&Tags.member.1.Key=k&Tags.member.1.Value=v+1",

@@ -8,7 +8,7 @@ use zip::CompressionMethod;
 use super::export::Export;
 use super::plan::Plan;
 use super::tests::{archive, files};
-use crate::fuzz::Target;
+use quorate_fuzz::Target;
 
 const DICTIONARY: [&str; 8] =
     ["null", "[]", "{}", "\"admin\"", "\"ann\"", "\"off\"", "\"ldapUser\":1,", ",readonly"];

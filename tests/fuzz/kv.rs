@@ -3,13 +3,13 @@
 use super::request;
 use super::route::{self, Operation};
 use super::scan::{ScanQuery, decode_token, token};
-use crate::auth::RequestParts;
-use crate::catalog::{KvBase, kv_context_scope};
-use crate::causality::{CausalContext, HybridTime};
-use crate::fuzz::{Target, parse_request_headers};
-use crate::registry::BucketRecord;
-use crate::replication::Level;
-use crate::types::Key;
+use quorate_base::causality::{CausalContext, HybridTime};
+use quorate_base::types::Key;
+use quorate_catalog::{KvBase, kv_context_scope};
+use quorate_cluster::tables::Level;
+use quorate_fuzz::{Target, parse_request_headers};
+use quorate_network::signature::RequestParts;
+use quorate_registry::BucketRecord;
 
 const REQUESTS: [&str; 6] = [
     "GET /kv/v1/bucket/a%2Fkey?level=quorum\nhost: h",

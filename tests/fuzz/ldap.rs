@@ -8,7 +8,7 @@ use super::ber::Reader;
 use super::connection::{LdapStream, parse_response, read_message};
 use super::filter::{Placeholders, encode};
 use super::tests::{done, entry};
-use crate::fuzz::Target;
+use quorate_fuzz::Target;
 
 #[test]
 fn responses() {

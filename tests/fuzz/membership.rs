@@ -9,17 +9,17 @@ use super::identity::Identity;
 use super::incarnations::{IncarnationRecord, LivenessMarker};
 use super::layout_delta::LayoutDelta;
 use super::rejoin::{FormerMember, MemberLookup};
-use crate::codec::decode_format;
-use crate::env::UnixMillis;
-use crate::fuzz::{Target, messages, outcome_of, stored_values};
-use crate::ring::Layout;
-use crate::types::{ClusterId, DiskId, NodeId};
+use quorate_base::codec::decode_format;
+use quorate_base::env::UnixMillis;
+use quorate_base::ring::Layout;
+use quorate_base::types::{ClusterId, DiskId, NodeId};
+use quorate_fuzz::{Target, messages, outcome_of, stored_values};
 
 const NODE: NodeId = NodeId::from_bytes([1; 16]);
 
 #[test]
 fn requests_and_responses() {
-    let layout = Bytes::from(crate::fuzz::fixture("format-1/layout.hex"));
+    let layout = Bytes::from(quorate_fuzz::fixture("format-1/layout.hex"));
     let base = decode_format::<Layout>(&layout).unwrap();
     let delta = LayoutDelta::between(&base, &base.succeeded(base.successor()).unwrap()).unwrap();
     let address = "10.0.0.1:9002".parse().unwrap();

@@ -1,7 +1,7 @@
 //! Fuzz target for the Merkle leaves that replicas exchange.
 
 use super::{Leaf, LeafSet, LeafSums};
-use crate::fuzz::Target;
+use quorate_fuzz::Target;
 
 #[test]
 fn leaves() {

@@ -2,8 +2,8 @@
 
 use super::encryption::{Header, Suite};
 use super::policy_translation::parse_policy;
-use crate::env::OsEntropy;
-use crate::fuzz::Target;
+use quorate_base::env::OsEntropy;
+use quorate_fuzz::Target;
 
 const POLICIES: [&str; 2] = [
     r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":["admin:*"]},

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::ServiceId;
 use super::frame::{FRAME_BYTES_MAX, FrameKind, HEADER_BYTES, Header};
 use super::secret::ClusterSecret;
-use crate::fuzz::{Target, outcome_of};
+use quorate_fuzz::{Target, outcome_of};
 
 fn header(kind: FrameKind, (body_length, attachment_length): (u32, u32)) -> Vec<u8> {
     let header = Header {

@@ -8,8 +8,8 @@ use super::discovery::{Discovery, IssuerSettings, Origin};
 use super::keys::{ALGORITHMS, KeySet};
 use super::tests::{URL, discovery, public_key, token};
 use super::token::UnverifiedToken;
-use crate::env::UnixMillis;
-use crate::fuzz::{Target, outcome_of};
+use quorate_base::env::UnixMillis;
+use quorate_fuzz::{Target, outcome_of};
 
 const JSON: [&str; 12] =
     ["{", "}", "[", "]", "\"", ",", ":", "null", "1e999", "-1", "\\u0000", "\"crit\":1,"];

@@ -16,10 +16,14 @@ use super::settings::policy::{
     PolicyRequest, Requester, TrustPolicy,
 };
 use super::settings::{Policy, SettingsChange};
-use crate::env::OsEntropy;
-use crate::fuzz::{Target, fixture, fixtures, messages, outcome_of, rows};
-use crate::replication::{Level, Outcome, TableId};
-use crate::types::BucketId;
+use quorate_base::env::OsEntropy;
+use quorate_base::types::BucketId;
+use quorate_cluster::tables::{Level, Outcome, TableId};
+use quorate_fuzz::{Target, fixture, fixtures, messages, outcome_of};
+
+use self::rows::rows;
+
+mod rows;
 
 #[test]
 fn buckets_and_credentials() {

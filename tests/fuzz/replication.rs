@@ -19,10 +19,10 @@ use super::replica::scan_codec::{ScanItem, SliceRows, Tombstone, decode_slices, 
 use super::replica::table::{Presence, TableId};
 use super::replica::version::Version;
 use super::replica::watermarks::Watermark;
-use crate::causality::HybridTime;
-use crate::fuzz::{Target, messages, stored_values};
-use crate::ring::Partition;
-use crate::types::NodeId;
+use quorate_base::causality::HybridTime;
+use quorate_base::ring::Partition;
+use quorate_base::types::NodeId;
+use quorate_fuzz::{Target, messages, stored_values};
 
 const TIME: HybridTime = HybridTime(1 << 56);
 

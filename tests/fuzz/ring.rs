@@ -2,7 +2,7 @@
 
 use super::Layout;
 use crate::codec::{decode_format, encode_format};
-use crate::fuzz::{Target, fixture};
+use quorate_fuzz::{Target, fixture};
 
 /// Checks that every layout that decodes is valid: each partition has replicas that are cluster
 /// members.

@@ -8,13 +8,13 @@ use super::operation::Operation;
 use super::request::Request;
 use super::request::conditions;
 use super::request::range;
-use crate::auth::Payload;
-use crate::catalog::{ObjectRecord, ObjectSettings};
-use crate::env::UnixMillis;
-use crate::fuzz::{Target, parse_request_headers};
-use crate::registry::settings::StorageClass;
 use crate::s3::body::{BodyExpectations, BodyKind};
-use crate::types::Key;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::Key;
+use quorate_catalog::{ObjectRecord, ObjectSettings};
+use quorate_fuzz::{Target, parse_request_headers};
+use quorate_network::signature::Payload;
+use quorate_registry::settings::StorageClass;
 
 const REQUESTS: [&str; 16] = [
     "GET /?max-buckets=10&prefix=a\nhost: s3.example.org",

@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use super::chunked::{Decoder, Step, TrailerPolicy};
 use super::digests;
-use crate::auth::{ChunkVerifier, SigningKey};
-use crate::catalog::ChecksumAlgorithm;
-use crate::fuzz::Target;
+use quorate_catalog::ChecksumAlgorithm;
+use quorate_fuzz::Target;
+use quorate_network::signature::{ChunkVerifier, SigningKey};
 
 /// Returns whether `text` is a valid checksum for each algorithm, and whether it is an algorithm
 /// name.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::multipart::{Decoder, Step};
 use super::policy::Policy;
-use crate::fuzz::Target;
+use quorate_fuzz::Target;
 
 const FORMS: [&str; 3] = [
     "--xx\r\nContent-Disposition: form-data; name=\"key\"\r\n\r\na/${filename}\r\n--xx\r\n\

@@ -9,13 +9,13 @@ use super::{
     complete_upload, create_bucket, delete_objects, lock_configuration, object_lock,
     ownership_controls, public_access_block, versioning,
 };
-use crate::codec::Crc32c;
-use crate::fuzz::Target;
-use crate::registry::OwnerId;
 use crate::s3::error::S3Error;
 use crate::s3::features::acl::RequestedAcl;
 use crate::s3::features::lifecycle;
 use crate::s3::features::tagging;
+use quorate_base::codec::Crc32c;
+use quorate_fuzz::Target;
+use quorate_registry::OwnerId;
 
 /// Parses `input` with each operation's XML parser. Returns the error codes, with an empty string
 /// for success.

@@ -14,11 +14,11 @@ use super::record::{
 };
 use super::scan::scan;
 use super::{FragmentKey, SegmentNumber};
-use crate::codec::Crc32c;
-use crate::fuzz::Target;
-use crate::store::disk::DiskFile;
-use crate::store::error::StoreError;
-use crate::types::{DiskId, ExtentId};
+use crate::disk::DiskFile;
+use crate::error::StoreError;
+use quorate_base::codec::Crc32c;
+use quorate_base::types::{DiskId, ExtentId};
+use quorate_fuzz::Target;
 
 const DISK: DiskId = DiskId::from_bytes([7; 16]);
 const SEGMENT: SegmentNumber = SegmentNumber(3);

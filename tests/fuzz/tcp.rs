@@ -4,7 +4,7 @@ use futures_util::FutureExt;
 
 use super::handshake::hello;
 use super::record::{KeyMaterial, RecordCipher, TAG_BYTES, decode_length};
-use crate::fuzz::Target;
+use quorate_fuzz::Target;
 
 pub(super) fn test_cipher(key: u8) -> RecordCipher {
     RecordCipher::new(&KeyMaterial { key: [key; 16], nonce: [9; 12] }).unwrap()

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use syn::visit::{self, Visit};
 use syn::{Expr, ExprMethodCall};
 
-use crate::admin::{
+use crate::admin_api::{
     AdminError, BucketInfo, BucketOverview, BucketSummary, BytesReport, ClusterStatus,
     CommitRequest, CreateBucketRequest, CreateKeyRequest, DeleteQuery, DiskChange, DisksReport,
     EncryptionChange, EncryptionReport, GrantRequest, HintsReport, HistoryQuery, HistoryReport,
@@ -18,14 +18,14 @@ use crate::admin::{
     RetireReport, RetireRequest, RewrapReport, RewrapRequest, RingReport, SecretChange,
     SecretReport, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
 };
-use crate::bucket_replication::{
+use quorate_reference::assert_up_to_date;
+use quorate_reference::openapi::{Direction, Document, Schemas, info, reference};
+use quorate_reference::source::{Source, callee, string_literal};
+use quorate_registry::settings::RateLimitsChange;
+use quorate_sync::bucket_replication::{
     ReplicaVerification, ReplicationReport, ResyncRequest, VerifyReplicasRequest,
 };
-use crate::generated::assert_up_to_date;
-use crate::generated::openapi::{Direction, Document, Schemas, info, reference};
-use crate::generated::source::{Source, callee, string_literal};
-use crate::registry::settings::RateLimitsChange;
-use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
+use quorate_topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
 
 #[path = "admin_identities.rs"]
 mod identities;
@@ -243,20 +243,20 @@ fn bucket_operations() -> Vec<Operation> {
         .body::<RateLimitsChange>()
         .returns::<BucketSummary>(),
         op("post /v1/buckets/{name}/owner", "setBucketOwner", "Change a bucket's owner.")
-            .body::<crate::admin::SetOwnerRequest>()
-            .returns::<crate::admin::OwnerReport>(),
+            .body::<crate::admin_api::SetOwnerRequest>()
+            .returns::<crate::admin_api::OwnerReport>(),
         op("get /v1/imports", "listImports", "List the running and ended imports.")
-            .returns::<Vec<crate::import::ImportStatus>>(),
+            .returns::<Vec<quorate_sync::bucket_import::ImportStatus>>(),
         op("post /v1/buckets/{name}/import", "startImport", "Import a bucket from a target.")
-            .body::<crate::admin::StartImportRequest>()
-            .returns::<crate::admin::StartImportReport>(),
+            .body::<crate::admin_api::StartImportRequest>()
+            .returns::<crate::admin_api::StartImportReport>(),
         op("get /v1/buckets/{name}/import", "getImport", "Show the progress of an import.")
-            .returns::<crate::import::ImportStatus>(),
+            .returns::<quorate_sync::bucket_import::ImportStatus>(),
         op("post /v1/buckets/{name}/import/finish", "finishImport", "Start the last comparison.")
-            .returns::<crate::import::ImportStatus>(),
+            .returns::<quorate_sync::bucket_import::ImportStatus>(),
         op("post /v1/buckets/{name}/import/cancel", "cancelImport", "End an import early.")
-            .body::<crate::admin::CancelImportRequest>()
-            .returns::<crate::import::CancelReport>(),
+            .body::<crate::admin_api::CancelImportRequest>()
+            .returns::<quorate_sync::bucket_import::CancelReport>(),
         op("delete /v1/buckets/{name}", "deleteBucket", "Delete an empty bucket."),
         op(
             "patch /v1/buckets/{name}/grants",
@@ -614,7 +614,7 @@ fn admin_openapi_document_is_up_to_date() {
 #[test]
 fn documented_operations_match_the_router() {
     let mut routes = Routes::default();
-    Source::load().visit("quorate::admin", &mut routes);
+    Source::load().visit("quorate_admin::admin_api", &mut routes);
     let documented: BTreeSet<String> = operations()
         .into_iter()
         .flat_map(|(_, operations)| operations)

@@ -1,6 +1,6 @@
 //! The identity operations of `docs/openapi-admin.json`.
 
-use crate::admin::{
+use crate::admin_api::{
     AccessKeyCreated, AccessKeyInfo, AccountInfo, CreateAccessKeyRequest, CreateGroupRequest,
     CreatePolicyRequest, CreateProviderRequest, CreateRoleRequest, CreateUserRequest, DeleteQuery,
     GroupInfo, PolicyInfo, ProviderInfo, RoleInfo, SetAccessKeyRequest, SetGroupRequest,

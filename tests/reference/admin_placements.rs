@@ -1,6 +1,6 @@
 //! The operations of the admin API on the sites of buckets.
 
-use crate::sites::{
+use quorate_sync::sites::{
     BucketPlacement, ConflictReport, CopiesReport, FailoverReport, FailoverRequest,
     SetPlacementRequest, SwitchReport, SwitchRequest, VerifyCopiesRequest,
 };

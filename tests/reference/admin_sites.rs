@@ -1,11 +1,11 @@
 //! The operations of the admin API on the site list, and those that export and import the registry.
 
-use crate::admin::{
+use crate::admin_api::{
     ExportRequest, PromoteSiteRequest, RemoveSiteQuery, RestoreReport, RestoreRequest,
     SetSiteRequest, SiteInvitation,
 };
-use crate::registry::ExportFile;
-use crate::sites::{AddSite, SitesReport};
+use quorate_registry::ExportFile;
+use quorate_sync::sites::{AddSite, SitesReport};
 
 use super::{Operation, op};
 

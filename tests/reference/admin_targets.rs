@@ -1,6 +1,6 @@
 //! The target operations of `docs/openapi-admin.json`.
 
-use crate::admin::{DeleteQuery, TargetInfo, TargetRequest, TargetTest};
+use crate::admin_api::{DeleteQuery, TargetInfo, TargetRequest, TargetTest};
 
 use super::{Operation, op};
 

@@ -4,8 +4,8 @@
 use clap::{Arg, ArgAction, Command, CommandFactory};
 
 use crate::cli::Cli;
-use crate::generated::assert_up_to_date;
-use crate::generated::markdown::{code_list, escape, header, punctuate, table};
+use quorate_reference::assert_up_to_date;
+use quorate_reference::markdown::{code_list, escape, header, punctuate, table};
 
 /// The page under construction.
 struct Page {

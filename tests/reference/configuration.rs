@@ -4,8 +4,8 @@
 //! description and default, and another test checks those defaults against the structs. In that
 //! file, a comment describes all keys that follow it up to the next comment or blank line.
 
-use crate::generated::assert_up_to_date;
-use crate::generated::markdown::{code_list, escape, header, table};
+use quorate_reference::assert_up_to_date;
+use quorate_reference::markdown::{code_list, escape, header, table};
 
 use super::keys::{keys_of, sections};
 

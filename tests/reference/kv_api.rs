@@ -6,10 +6,10 @@ use std::any::type_name;
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use crate::catalog::KV_VALUE_MAX;
-use crate::causality::CONTEXT_TEXT_MAX;
-use crate::generated::assert_up_to_date;
-use crate::generated::openapi::{Direction, Document, Schemas, info, reference};
+use quorate_base::causality::CONTEXT_TEXT_MAX;
+use quorate_catalog::KV_VALUE_MAX;
+use quorate_reference::assert_up_to_date;
+use quorate_reference::openapi::{Direction, Document, Schemas, info, reference};
 
 use super::batch::{BatchDocument, DeletionDocument, ResultsDocument};
 use super::documents::{TypedDocument, ValuesDocument};

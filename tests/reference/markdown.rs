@@ -1,7 +1,7 @@
 //! Markdown formatting for the generated reference pages.
 
 /// Returns the start of a page: its title, a summary, and the instructions for regenerating it.
-pub(crate) fn header(title: &str, summary: &str, source: &str) -> String {
+pub fn header(title: &str, summary: &str, source: &str) -> String {
     format!(
         "# {title}\n\n{summary}\n\n\
          `make reference` generates this page from {source}. Do not edit it by hand.\n"
@@ -9,7 +9,7 @@ pub(crate) fn header(title: &str, summary: &str, source: &str) -> String {
 }
 
 /// Returns a table, preceded by a blank line. Returns an empty string if there are no rows.
-pub(crate) fn table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) -> String {
+pub fn table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) -> String {
     if rows.is_empty() {
         return String::new();
     }
@@ -22,7 +22,7 @@ pub(crate) fn table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) ->
 }
 
 /// Escapes the characters outside code spans that Markdown would read as HTML, emphasis or math.
-pub(crate) fn escape(text: &str) -> String {
+pub fn escape(text: &str) -> String {
     let parts = text.split('`').enumerate().map(|(index, part)| match index % 2 {
         0 => part.replace('<', "&lt;").replace('*', "\\*").replace('$', "\\$"),
         _ => part.to_owned(),
@@ -31,12 +31,12 @@ pub(crate) fn escape(text: &str) -> String {
 }
 
 /// Formats each item as a code span and separates the items with commas.
-pub(crate) fn code_list(items: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+pub fn code_list(items: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     items.into_iter().map(|item| format!("`{}`", item.as_ref())).collect::<Vec<_>>().join(", ")
 }
 
 /// Ends each paragraph of a help text with a period, which clap omits.
-pub(crate) fn punctuate(text: &str) -> String {
+pub fn punctuate(text: &str) -> String {
     let paragraphs = text.split("\n\n").map(str::trim).map(|paragraph| {
         let is_complete = paragraph.is_empty() || paragraph.ends_with(['.', ':']);
         if is_complete { paragraph.to_owned() } else { format!("{paragraph}.") }

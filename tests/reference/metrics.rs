@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use syn::visit::{self, Visit};
 use syn::{Expr, ExprCall, LitStr, Local, Pat};
 
-use crate::env::metrics;
-use crate::generated::assert_up_to_date;
-use crate::generated::markdown::{code_list, header, table};
-use crate::generated::source::{Source, callee, split_path, string_literal};
+use crate::assert_up_to_date;
+use crate::markdown::{code_list, header, table};
+use crate::source::{Source, callee, split_path, string_literal};
+use quorate_base::env::metrics;
 
 const PREFIX: &str = "quorate_";
 

@@ -13,27 +13,27 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 use syn::{Attribute, Fields, GenericArgument, Item, ItemEnum, LitStr, PathArguments, Token, Type};
 
-use crate::generated::source::{Source, split_path, string_literal};
-use crate::registry::{BucketName, KeyName};
-use crate::replication::Level;
-use crate::types::{BucketId, ByteCount, ClusterId, Code, DiskId, NodeId, Zone};
+use crate::source::{Source, split_path, string_literal};
+use quorate_base::types::{BucketId, ByteCount, ClusterId, Code, DiskId, NodeId, Zone};
+use quorate_cluster::tables::Level;
+use quorate_registry::{BucketName, KeyName};
 
 /// An OpenAPI 3.1 document. A struct, unlike a JSON map, keeps the sections in the usual order.
 #[derive(Serialize)]
-pub(crate) struct Document {
-    pub(crate) openapi: &'static str,
-    pub(crate) info: Value,
-    pub(crate) servers: Value,
-    pub(crate) security: Value,
+pub struct Document {
+    pub openapi: &'static str,
+    pub info: Value,
+    pub servers: Value,
+    pub security: Value,
     #[serde(skip_serializing_if = "Value::is_null")]
-    pub(crate) tags: Value,
-    pub(crate) paths: Value,
-    pub(crate) components: Value,
+    pub tags: Value,
+    pub paths: Value,
+    pub components: Value,
 }
 
 impl Document {
     /// Returns the document as JSON, after checking that every reference has a target.
-    pub(crate) fn render(&self) -> String {
+    pub fn render(&self) -> String {
         let root = serde_json::to_value(self).unwrap();
         let mut pending = vec![&root];
         while let Some(value) = pending.pop() {
@@ -48,7 +48,7 @@ impl Document {
 }
 
 /// Returns the `info` section of a document.
-pub(crate) fn info(title: &str, version: &str, description: &str) -> Value {
+pub fn info(title: &str, version: &str, description: &str) -> Value {
     let license = env!("CARGO_PKG_LICENSE");
     json!({
         "title": title,
@@ -60,13 +60,13 @@ pub(crate) fn info(title: &str, version: &str, description: &str) -> Value {
 }
 
 /// Returns a reference to the component `name` in `section`.
-pub(crate) fn reference(section: &str, name: &str) -> Value {
+pub fn reference(section: &str, name: &str) -> Value {
     json!({ "$ref": format!("#/components/{section}/{name}") })
 }
 
 /// The direction in which a type is sent, which determines its required fields.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Direction {
+pub enum Direction {
     /// A field is required unless it is an `Option` or has a default.
     Request,
     /// A field is required unless its serialization can be skipped.
@@ -74,25 +74,25 @@ pub(crate) enum Direction {
 }
 
 /// A collection of named schemas.
-pub(crate) struct Schemas {
+pub struct Schemas {
     source: Source,
     components: Map<String, Value>,
 }
 
 impl Schemas {
     /// Parses the source and returns an empty collection.
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self { source: Source::load(), components: Map::new() }
     }
 
     /// Returns the schema of the type with this [`type_name`], and collects the schemas it refers
     /// to.
-    pub(crate) fn add(&mut self, rust_type: &str, direction: Direction) -> Value {
+    pub fn add(&mut self, rust_type: &str, direction: Direction) -> Value {
         self.builder(direction).type_schema("", &syn::parse_str(rust_type).unwrap())
     }
 
     /// Returns one query parameter for each field of the struct with this [`type_name`].
-    pub(crate) fn query_parameters(&mut self, rust_type: &str) -> Vec<Value> {
+    pub fn query_parameters(&mut self, rust_type: &str) -> Vec<Value> {
         let object = self.builder(Direction::Request).definition_schema(rust_type).1;
         let required = object["required"].as_array().cloned().unwrap_or_default();
         let parameter = |(name, field): (&String, &Value)| {
@@ -112,7 +112,7 @@ impl Schemas {
     }
 
     /// Returns the `components.schemas` section of a document.
-    pub(crate) fn finish(self) -> Value {
+    pub fn finish(self) -> Value {
         Value::Object(self.components)
     }
 

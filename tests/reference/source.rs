@@ -1,4 +1,4 @@
-//! The parsed production code of this crate.
+//! The parsed production code of all crates.
 //!
 //! The generators read the source for facts that a running program cannot report: doc comments, the
 //! routes of an axum router, and metrics that are registered only on first use.
@@ -9,40 +9,48 @@ use std::path::Path;
 use syn::visit::Visit;
 use syn::{Attribute, Expr, ExprLit, Item, Lit, UseTree};
 
+/// The name of the root crate, and the prefix of the names of the internal crates.
 const CRATE: &str = "quorate";
 
 /// The items of every module that is compiled without `cfg(test)`.
 #[derive(Default)]
-pub(super) struct Source {
-    /// The items by module path, such as `quorate::admin::model`.
+pub struct Source {
+    /// The items by module path, such as `quorate_admin::admin_api::model`.
     modules: BTreeMap<String, Vec<Item>>,
     /// The path in each `use` of a type, keyed by the full path of the name that it introduces.
     imports: BTreeMap<String, String>,
 }
 
 impl Source {
-    /// Parses the module tree, starting at `src/lib.rs`.
-    pub(super) fn load() -> Self {
-        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    /// Parses the module tree of every crate in `src/`.
+    pub fn load() -> Self {
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../src");
         let mut source = Self::default();
         source.add_module(CRATE, &directory, parse_file(&directory.join("lib.rs")));
+        for entry in std::fs::read_dir(&directory).unwrap().flatten() {
+            let root = entry.path().join("lib.rs");
+            if root.exists() {
+                let name = format!("{CRATE}_{}", entry.file_name().display());
+                source.add_module(&name, &entry.path(), parse_file(&root));
+            }
+        }
         source
     }
 
-    /// Runs `visitor` over the module `root` and all of its submodules.
-    pub(super) fn visit<'a>(&'a self, root: &str, visitor: &mut impl Visit<'a>) {
-        let prefix = format!("{root}::");
+    /// Runs `visitor` over every module whose path starts with `prefix`.
+    pub fn visit<'a>(&'a self, prefix: &str, visitor: &mut impl Visit<'a>) {
         for (module, items) in &self.modules {
-            if module == root || module.starts_with(&prefix) {
+            if module.starts_with(prefix) {
                 items.iter().for_each(|item| visitor.visit_item(item));
             }
         }
     }
 
     /// Returns the full path at which a type is defined, given its `path` as written in `module`.
-    pub(super) fn resolve(&self, module: &str, path: &str) -> String {
+    pub fn resolve(&self, module: &str, path: &str) -> String {
         match path.split_once("::") {
-            Some(("crate" | CRATE, rest)) => self.resolve(CRATE, rest),
+            Some(("crate", rest)) => self.resolve(module.split("::").next().unwrap(), rest),
+            Some((name, rest)) if name.starts_with(CRATE) => self.resolve(name, rest),
             Some(("self", rest)) => self.resolve(module, rest),
             Some(("super", rest)) => self.resolve(split_path(module).0, rest),
             Some((child, rest)) => self.resolve(&format!("{module}::{child}"), rest),
@@ -54,7 +62,7 @@ impl Source {
     }
 
     /// Returns the struct, enum or type alias that is defined at the full `path`.
-    pub(super) fn definition(&self, path: &str) -> &Item {
+    pub fn definition(&self, path: &str) -> &Item {
         let (module, name) = split_path(path);
         let found = self.modules.get(module).into_iter().flatten().find(|item| match item {
             Item::Struct(item) => item.ident == name,
@@ -103,12 +111,12 @@ impl Source {
 }
 
 /// Splits a full path into its module and its last segment.
-pub(super) fn split_path(path: &str) -> (&str, &str) {
+pub fn split_path(path: &str) -> (&str, &str) {
     path.rsplit_once("::").unwrap_or(("", path))
 }
 
 /// Returns the value of `expression` if it is a string literal.
-pub(super) fn string_literal(expression: &Expr) -> Option<String> {
+pub fn string_literal(expression: &Expr) -> Option<String> {
     match expression {
         Expr::Lit(ExprLit { lit: Lit::Str(text), .. }) => Some(text.value()),
         _ => None,
@@ -116,7 +124,7 @@ pub(super) fn string_literal(expression: &Expr) -> Option<String> {
 }
 
 /// Returns the last path segment of the function that `call` invokes.
-pub(super) fn callee(call: &syn::ExprCall) -> Option<String> {
+pub fn callee(call: &syn::ExprCall) -> Option<String> {
     let Expr::Path(function) = &*call.func else { return None };
     function.path.segments.last().map(|segment| segment.ident.to_string())
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use http::Method;
-use quorate::client::ClientRequest;
+use quorate_network::client::ClientRequest;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 

@@ -6,7 +6,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use quorate::client::{ClientRequest, HttpResponse, KvPrecondition, TransportError, target};
+use quorate_network::client::{
+    ClientRequest, HttpResponse, KvPrecondition, TransportError, target,
+};
 use serde::Deserialize;
 
 use super::{Client, Outcome, classify_write, classify_write_with_prefix, describe};

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
-use quorate::client::{
+use quorate_base::env::OsClock;
+use quorate_network::client::{
     Authorization, Client as HttpClient, ClientRequest, Credentials, Endpoint, HttpResponse,
     Signer, TransportError, Trust,
 };
-use quorate::env::OsClock;
 
 use crate::node_location::TOKEN;
 
@@ -185,7 +185,7 @@ mod tests {
     use bytes::Bytes;
     use http::{HeaderMap, HeaderValue, StatusCode};
 
-    use quorate::client::{HttpResponse, TransportError};
+    use quorate_network::client::{HttpResponse, TransportError};
 
     use super::{Outcome, classify_write};
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use quorate::client::{ClientRequest, Condition, HttpResponse, TransportError, target};
+use quorate_network::client::{ClientRequest, Condition, HttpResponse, TransportError, target};
 
 use super::{Client, Outcome, classify_write, classify_write_with_prefix, describe};
 use crate::history::{CONDITION, RACE};

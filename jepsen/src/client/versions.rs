@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use http::Method;
-use quorate::client::{ClientRequest, elements, target};
+use quorate_network::client::{ClientRequest, elements, target};
 
 use super::s3::{PAGES_MAX, VERSION, classify_read};
 use super::{Client, Outcome, classify_write};

@@ -22,8 +22,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use quorate::env::{Clock, OsClock, Tasks, TokioTasks};
-use quorate::topology::{DangerPolicy, StagedChange};
+use quorate_base::env::{Clock, OsClock, Tasks, TokioTasks};
+use quorate_topology::{DangerPolicy, StagedChange};
 use tokio::sync::oneshot;
 
 use crate::checker::call::calls;

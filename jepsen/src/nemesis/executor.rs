@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use quorate::env::{Clock, OsClock};
+use quorate_base::env::{Clock, OsClock};
 use tokio::sync::oneshot;
 
 use super::corruption::{Corruption, flip_bits, measure, truncate};

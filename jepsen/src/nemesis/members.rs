@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::env::{Clock, Monotonic, OsClock, Tasks, TokioTasks};
-use quorate::topology::{DangerPolicy, LayoutInfo, PlanReport, StagedChange};
+use quorate_base::env::{Clock, Monotonic, OsClock, Tasks, TokioTasks};
+use quorate_topology::{DangerPolicy, LayoutInfo, PlanReport, StagedChange};
 use tokio::sync::oneshot;
 
 use super::effect::Effect;
@@ -240,9 +240,9 @@ fn describe(change: &StagedChange) -> String {
 mod tests {
     use std::time::Duration;
 
-    use quorate::env::Monotonic;
-    use quorate::topology::{LayoutInfo, MemberInfo, PlanReport, StagedChange};
-    use quorate::types::{ByteCount, NodeId, Zone};
+    use quorate_base::env::Monotonic;
+    use quorate_base::types::{ByteCount, NodeId, Zone};
+    use quorate_topology::{LayoutInfo, MemberInfo, PlanReport, StagedChange};
 
     use super::{Kind, MembershipChange, describe, mix};
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::env::{Clock, Monotonic, OsClock, Tasks, TokioTasks};
+use quorate_base::env::{Clock, Monotonic, OsClock, Tasks, TokioTasks};
 use tokio::sync::oneshot;
 
 use super::effect::Effect;

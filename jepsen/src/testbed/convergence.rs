@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use quorate::admin::{ClusterStatus, HealthLevel, HintsReport, HistoryReport, RepairReport};
-use quorate::env::{Clock, OsClock};
+use quorate_admin::admin_api::{
+    ClusterStatus, HealthLevel, HintsReport, HistoryReport, RepairReport,
+};
+use quorate_base::env::{Clock, OsClock};
 use serde::de::DeserializeOwned;
 
 use super::Testbed;

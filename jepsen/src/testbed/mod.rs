@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use quorate::env::OsClock;
+use quorate_base::env::OsClock;
 
 pub use clock::{ClockSource, faketime_library};
 pub use convergence::await_convergence;

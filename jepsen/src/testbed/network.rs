@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate::env::OsClock;
+use quorate_base::env::OsClock;
 
 use super::command::run;
 use super::kernel::open_tun;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate::admin::ClusterStatus;
-use quorate::env::Clock;
+use quorate_admin::admin_api::ClusterStatus;
+use quorate_base::env::Clock;
 
 use super::Testbed;
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use quorate::env::{Clock, OsClock};
-use quorate::sites::{BucketPlacement, CopiesReport, CopyState};
+use quorate_base::env::{Clock, OsClock};
+use quorate_sync::sites::{BucketPlacement, CopiesReport, CopyState};
 
 use super::{Testbed, TestbedConfig};
 use crate::node_location::TOKEN;

@@ -17,7 +17,7 @@ use std::thread::JoinHandle;
 use anyhow::Context;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
-use quorate::env::{Clock, Monotonic, OsClock, Tasks, TokioTasks};
+use quorate_base::env::{Clock, Monotonic, OsClock, Tasks, TokioTasks};
 use tokio::io::unix::AsyncFd;
 use tokio::sync::{Notify, oneshot};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use quorate::env::OsClock;
+use quorate_base::env::OsClock;
 
 use super::BUCKET;
 use super::worker::Worker;

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::worker::{Target, Worker};
 use crate::client::Outcome;
 use crate::history::Kind;
-use quorate::client::Condition;
+use quorate_network::client::Condition;
 
 const KEYS: u64 = 3;
 

@@ -2,7 +2,7 @@
 //! at most one may win. Keys are never deleted. A key therefore violates linearizability if it has
 //! two winners, or if it has a loser but no winner.
 
-use quorate::env::Clock;
+use quorate_base::env::Clock;
 
 use super::worker::{Target, Worker};
 use crate::content::BodySizes;

@@ -1,7 +1,7 @@
 //! The workload for the counters, sets and expiring keys of the key-value API.
 
 use http::{Method, StatusCode};
-use quorate::client::{ClientRequest, HttpResponse, target};
+use quorate_network::client::{ClientRequest, HttpResponse, target};
 use serde_json::{Value, json};
 
 use super::worker::{Target, Worker};

@@ -8,7 +8,7 @@ use super::worker::{Completion, Target, Worker};
 use crate::client::Outcome;
 use crate::content::BodySizes;
 use crate::history::Kind;
-use quorate::client::KvPrecondition;
+use quorate_network::client::KvPrecondition;
 
 /// The number of keys is small so that conditional writes contend.
 const KEYS: u64 = 8;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate::codec::murmur128;
+use quorate_base::codec::murmur128;
 
 use super::context::WorkloadContext;
 use super::worker::{Target, Worker};

@@ -49,7 +49,7 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use quorate::env::OsClock;
+    use quorate_base::env::OsClock;
     use tokio::net::TcpListener;
 
     use super::{KEYS, step};

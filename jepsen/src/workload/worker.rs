@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::env::Clock;
+use quorate_base::env::Clock;
 use serde_json::{Value, json};
 
 use super::context::WorkloadContext;
@@ -12,7 +12,7 @@ use crate::client::Outcome;
 use crate::client::kv::WriteResponse;
 use crate::content::{BodySizes, mix};
 use crate::history::{Kind, Operation};
-use quorate::client::Condition;
+use quorate_network::client::Condition;
 
 /// The target of a request: a node, a bucket and a key.
 #[derive(Clone, Copy, Debug)]

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::bail;
-use quorate::node::Node;
-use quorate::store::{DiskCondition, DiskDirectories, Family};
-use quorate::types::NodeId;
+use quorate_base::types::NodeId;
+use quorate_node::Node;
+use quorate_store::{DiskCondition, DiskDirectories, Family};
 
 use super::{Cluster, POLL_INTERVAL};
 use crate::faults::{Fault, Kind};

@@ -3,10 +3,10 @@
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
-use quorate::env::probe::{self, Listener};
-use quorate::store::{Family, StoreError};
-use quorate::topology::DEFAULT_SPLIT_SIZE;
-use quorate::types::{ByteCount, NodeId};
+use quorate_base::env::probe::{self, Listener};
+use quorate_base::types::{ByteCount, NodeId};
+use quorate_store::{Family, StoreError};
+use quorate_topology::DEFAULT_SPLIT_SIZE;
 
 use super::{Cluster, Machine};
 use crate::coverage::{ArmedCrash, Coverage};

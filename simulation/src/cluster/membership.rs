@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use parking_lot::Mutex;
-use quorate::node::Node;
-use quorate::registry::settings::SettingsChange;
-use quorate::ring::Layout;
-use quorate::topology::{DangerPolicy, HealingSettings, StageRequest, StagedChange, TopologyError};
-use quorate::types::{ByteCount, Code, NodeId};
+use quorate_base::ring::Layout;
+use quorate_base::types::{ByteCount, Code, NodeId};
+use quorate_node::Node;
+use quorate_registry::settings::SettingsChange;
+use quorate_topology::{DangerPolicy, HealingSettings, StageRequest, StagedChange, TopologyError};
 
 use super::{Cluster, POLL_INTERVAL};
 use crate::faults::{Fault, Kind};

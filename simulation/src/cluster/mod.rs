@@ -12,17 +12,17 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::blob::BlobRepairSettings;
-use quorate::catalog::{CatalogLimits, ClassSettings, GcSettings, RedundancyScheme};
-use quorate::env::{Tasks, UnixMillis};
-use quorate::membership::{FormerMember, Identity, Liveness, LivenessMarkerStore};
-use quorate::net::{FrameMetadata, Transport};
-use quorate::node::{Node, NodeEnvironment, NodeSettings, StartError, StoredState};
-use quorate::registry::settings::StorageClass;
-use quorate::replication::{HintLimits, RepairSettings, Timeouts};
-use quorate::ring::PartitionCount;
-use quorate::store::{Disk, Family};
-use quorate::types::{ByteCount, Code, DiskId, NodeId, Zone};
+use quorate_base::env::{Tasks, UnixMillis};
+use quorate_base::ring::PartitionCount;
+use quorate_base::types::{ByteCount, Code, DiskId, NodeId, Zone};
+use quorate_blob::BlobRepairSettings;
+use quorate_catalog::{CatalogLimits, ClassSettings, GcSettings, RedundancyScheme};
+use quorate_cluster::membership::{FormerMember, Identity, Liveness, LivenessMarkerStore};
+use quorate_cluster::tables::{HintLimits, RepairSettings, Timeouts};
+use quorate_network::net::{FrameMetadata, Transport};
+use quorate_node::{Node, NodeEnvironment, NodeSettings, StartError, StoredState};
+use quorate_registry::settings::StorageClass;
+use quorate_store::{Disk, Family};
 use serde::{Deserialize, Serialize};
 
 use crate::coverage::Coverage;
@@ -487,7 +487,7 @@ impl Cluster {
 
     /// Drops all nodes. Call this after the world has shut down.
     pub fn clear(&self) {
-        quorate::env::probe::listen(None);
+        quorate_base::env::probe::listen(None);
         let crashed_nodes = std::mem::take(&mut *self.crashed_nodes.lock());
         drop(crashed_nodes);
         let machines = std::mem::take(&mut *self.machines.lock());

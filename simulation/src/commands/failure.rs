@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
-use quorate::env::mutation::Mutation;
+use quorate_base::env::mutation::Mutation;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::mutations;
 use quorate_simulation::recording::Recording;

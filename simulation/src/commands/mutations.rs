@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Args;
-use quorate::env::mutation::Mutation;
+use quorate_base::env::mutation::Mutation;
 use quorate_simulation::mutations::{
     self, Detector, Entry, SeedRange, TABLE, TestName, Trial, Verdict,
 };

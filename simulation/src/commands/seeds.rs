@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use clap::Args;
-use quorate::env::mutation::Mutation;
+use quorate_base::env::mutation::Mutation;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::mutations;
 use quorate_simulation::scenario::{self, Report, RunOptions, Scenario};

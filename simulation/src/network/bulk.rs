@@ -6,11 +6,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
-use quorate::env::{Clock, Tasks};
-use quorate::net::{
+use quorate_base::env::{Clock, Tasks};
+use quorate_base::types::NodeId;
+use quorate_network::net::{
     BulkReceiver, BulkSender, BulkStream, HandlerError, PeerError, RequestContext, ServiceId,
 };
-use quorate::types::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::SimNetwork;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{Either, Shared, select};
 use parking_lot::Mutex;
-use quorate::types::NodeId;
+use quorate_base::types::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::SimNetwork;

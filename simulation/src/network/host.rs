@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use quorate::net::{FrameMetadata, Handler};
+use quorate_network::net::{FrameMetadata, Handler};
 
 use crate::clock::SimClock;
 use crate::tasks::SimTasks;

@@ -25,10 +25,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::env::Tasks;
-use quorate::net::ServiceId;
-use quorate::replication::REPLICA_SERVICE;
-use quorate::types::NodeId;
+use quorate_base::env::Tasks;
+use quorate_base::types::NodeId;
+use quorate_cluster::tables::REPLICA_SERVICE;
+use quorate_network::net::ServiceId;
 
 use crate::clock::{SimClock, WorldTime};
 use crate::entropy::{Seed, fnv1a};

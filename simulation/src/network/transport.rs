@@ -11,12 +11,12 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, Shared, select};
 use parking_lot::Mutex;
-use quorate::env::{Clock, Monotonic, Tasks, timeout_at};
-use quorate::net::{
+use quorate_base::env::{Clock, Monotonic, Tasks, timeout_at};
+use quorate_base::types::NodeId;
+use quorate_network::net::{
     BulkStream, FrameMetadata, Handler, HandlerError, Message, PeerError, RequestContext,
     ServiceId, SilenceDetector, Transport,
 };
-use quorate::types::NodeId;
 use tokio::sync::oneshot;
 
 use super::SimNetwork;

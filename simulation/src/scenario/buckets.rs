@@ -12,14 +12,14 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use parking_lot::Mutex;
-use quorate::catalog::{
+use quorate_base::env::{Clock, Entropy, Tasks, deadline_in, timeout_at};
+use quorate_base::types::{BucketId, Key};
+use quorate_catalog::{
     CatalogError, DeletionRequest, ListEntry, ListObjects, NewObject, WriteCondition,
 };
-use quorate::env::{Clock, Entropy, Tasks, deadline_in, timeout_at};
-use quorate::node::Node;
-use quorate::registry::{BucketName, BucketRecord, CreateBucket, OwnerId, RegistryError};
-use quorate::replication::{Level, Outcome};
-use quorate::types::{BucketId, Key};
+use quorate_cluster::tables::{Level, Outcome};
+use quorate_node::Node;
+use quorate_registry::{BucketName, BucketRecord, CreateBucket, OwnerId, RegistryError};
 
 use super::objects::body::{BodyEnd, SimBody, bytes_of, md5_of};
 use super::objects::history::WriteId;

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use anyhow::bail;
-use quorate::admin::HealthLevel;
-use quorate::replication::Level;
+use quorate_admin::admin_api::HealthLevel;
+use quorate_cluster::tables::Level;
 
 use crate::cluster::Cluster;
 

@@ -13,16 +13,16 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use parking_lot::Mutex;
-use quorate::catalog::{CatalogError, KvChange, KvData, KvState, KvWrite};
-use quorate::causality::CausalContext;
-use quorate::env::{Entropy, Tasks};
-use quorate::node::Node;
-use quorate::registry::BucketRecord;
-use quorate::registry::settings::{BucketSettings, KvMode};
-use quorate::replication::{Level, Outcome, ScanQuery, ScanVisibility, TableId};
-use quorate::types::Key;
+use quorate_base::causality::CausalContext;
+use quorate_base::env::{Entropy, Tasks};
+use quorate_base::types::Key;
+use quorate_catalog::{CatalogError, KvChange, KvData, KvState, KvWrite};
+use quorate_cluster::tables::{Level, Outcome, ScanQuery, ScanVisibility, TableId};
 use quorate_jepsen::checker::key_types::{self, Request, TTL};
 use quorate_jepsen::history::{Entry, FINAL_READS, Kind, NEMESIS, Operation};
+use quorate_node::Node;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{BucketSettings, KvMode};
 use serde_json::Value;
 
 use super::phases::{self, Findings, Phase, SharedPhase};

@@ -14,15 +14,15 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use parking_lot::Mutex;
-use quorate::catalog::{
+use quorate_base::codec::murmur128;
+use quorate_base::env::Tasks;
+use quorate_base::types::{ByteCount, Key};
+use quorate_catalog::{
     CatalogError, DeletionRequest, NewObject, PackSettings, VersionId, WriteCondition,
 };
-use quorate::codec::murmur128;
-use quorate::env::Tasks;
-use quorate::node::Node;
-use quorate::registry::{BucketRecord, Versioning};
-use quorate::replication::Level;
-use quorate::types::{ByteCount, Key};
+use quorate_cluster::tables::Level;
+use quorate_node::Node;
+use quorate_registry::{BucketRecord, Versioning};
 
 use super::objects::body::bytes_of;
 use super::objects::history::WriteId;

@@ -14,11 +14,11 @@ use std::time::Duration;
 use anyhow::{Context, anyhow};
 use futures_util::future::select;
 use parking_lot::Mutex;
-use quorate::registry::settings::BucketSettings;
-use quorate::registry::{BucketName, CreateBucket, OwnerId};
-use quorate::replication::Level;
-use quorate::topology::HealingSettings;
-use quorate::types::NodeId;
+use quorate_base::types::NodeId;
+use quorate_cluster::tables::Level;
+use quorate_registry::settings::BucketSettings;
+use quorate_registry::{BucketName, CreateBucket, OwnerId};
+use quorate_topology::HealingSettings;
 
 use super::{Plan, Report, RunOptions};
 use crate::cluster::{Cluster, PowerMode, StartCallback};

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use quorate::blob::BlobRepairSettings;
-use quorate::catalog::{CatalogLimits, GcSettings};
-use quorate::codec::murmur128;
-use quorate::replication::{HintLimits, Level, RepairSettings, Timeouts};
-use quorate::topology::HealingSettings;
-use quorate::types::{ByteCount, Code, Key, NodeId};
+use quorate_base::codec::murmur128;
+use quorate_base::types::{ByteCount, Code, Key, NodeId};
+use quorate_blob::BlobRepairSettings;
+use quorate_catalog::{CatalogLimits, GcSettings};
+use quorate_cluster::tables::{HintLimits, Level, RepairSettings, Timeouts};
+use quorate_topology::HealingSettings;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::{ClusterOptions, PowerMode};

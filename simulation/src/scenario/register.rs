@@ -12,13 +12,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate::codec::{decode_message, encode_message};
-use quorate::env::{Clock, Entropy, Tasks};
-use quorate::membership::{Gossip, Liveness};
-use quorate::net::{
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::{Clock, Entropy, Tasks};
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::{Gossip, Liveness};
+use quorate_network::net::{
     BulkStream, Handler, HandlerError, Message, PeerError, RequestContext, ServiceId, Transport,
 };
-use quorate::types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::{Plan, Report, RunOptions};
@@ -264,7 +264,7 @@ impl Client {
         }
     }
 
-    fn deadline(&self) -> quorate::env::Monotonic {
+    fn deadline(&self) -> quorate_base::env::Monotonic {
         self.sim.clock.monotonic() + REQUEST_TIMEOUT
     }
 

@@ -14,12 +14,12 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail};
 use futures_util::StreamExt;
 use parking_lot::Mutex;
-use quorate::catalog::{CatalogError, ListEntry, ListObjects, NewObject, WriteCondition};
-use quorate::env::{Clock, Entropy, Tasks, deadline_in, timeout_at};
-use quorate::node::Node;
-use quorate::registry::BucketRecord;
-use quorate::replication::Outcome;
-use quorate::types::Key;
+use quorate_base::env::{Clock, Entropy, Tasks, deadline_in, timeout_at};
+use quorate_base::types::Key;
+use quorate_catalog::{CatalogError, ListEntry, ListObjects, NewObject, WriteCondition};
+use quorate_cluster::tables::Outcome;
+use quorate_node::Node;
+use quorate_registry::BucketRecord;
 
 use super::objects::body::{BodyEnd, SimBody, bytes_of, md5_of};
 use super::objects::history::WriteId;

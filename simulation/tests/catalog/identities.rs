@@ -1,10 +1,10 @@
 //! Tests of changes to the identities of an account, with concurrent changes and network partitions.
 
 use futures_util::future::join_all;
-use quorate::registry::iam::{
+use quorate_registry::identities::{
     IdentityKind, NewAccessKey, PrincipalError, SessionCredentials, SessionRequest, SessionSubject,
 };
-use quorate::registry::{OwnerId, Registry};
+use quorate_registry::{OwnerId, Registry};
 
 use super::{TestCluster, with_cluster};
 

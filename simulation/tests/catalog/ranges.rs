@@ -5,21 +5,21 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::blob::Availability;
-use quorate::catalog::{
+use quorate_admin::object_health::{Evidence, ListCursor, ListQuery};
+use quorate_base::codec::murmur128;
+use quorate_base::types::{ByteCount, Key, NodeId};
+use quorate_blob::Availability;
+use quorate_catalog::{
     CatalogError, DeletionRequest, GcSettings, ListEntry, ListObjects, ListUploads, ListVersions,
     NewObject,
 };
-use quorate::codec::murmur128;
-use quorate::object_health::{Evidence, ListCursor, ListQuery};
-use quorate::registry::settings::lifecycle::Expiration;
-use quorate::registry::settings::{LifecycleRule, Quota, SettingsChange, SmallObjectRule};
-use quorate::registry::{BucketRecord, RegistryError, Versioning};
-use quorate::replication::{Level, ReplicaSet};
-use quorate::topology::{DangerPolicy, StageRequest, StagedChange};
-use quorate::types::{ByteCount, Key, NodeId};
+use quorate_cluster::tables::{Level, ReplicaSet};
+use quorate_registry::settings::lifecycle::Expiration;
+use quorate_registry::settings::{LifecycleRule, Quota, SettingsChange, SmallObjectRule};
+use quorate_registry::{BucketRecord, RegistryError, Versioning};
 use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::world::World;
+use quorate_topology::{DangerPolicy, StageRequest, StagedChange};
 
 use super::{Arc, TestCluster, assert_object_size, put, with_options};
 

@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{FutureExt, StreamExt};
-use quorate::catalog::{CatalogLimits, DeletionRequest, ListEntry, ListObjects};
-use quorate::node::Node;
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
-use quorate::replication::Level;
-use quorate::types::{ByteCount, Key};
+use quorate_base::types::{ByteCount, Key};
+use quorate_catalog::{CatalogLimits, DeletionRequest, ListEntry, ListObjects};
+use quorate_cluster::tables::Level;
+use quorate_node::Node;
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::io_counters::{self, IoCounters};
 

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorate::catalog::{CatalogLimits, NewObject};
-use quorate::replication::{Level, RepairSettings};
-use quorate::types::{ByteCount, Key};
+use quorate_base::types::{ByteCount, Key};
+use quorate_catalog::{CatalogLimits, NewObject};
+use quorate_cluster::tables::{Level, RepairSettings};
 use quorate_simulation::cluster::ClusterOptions;
 
 use super::{ReadyBody, TestCluster, assert_object_size, put, with_options};

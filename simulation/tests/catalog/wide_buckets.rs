@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use quorate::blob::{BlobRepairSettings, CHUNK_BYTES};
-use quorate::catalog::{CatalogLimits, CompletedPart, ListObjects, NewObject};
-use quorate::node::Node;
-use quorate::registry::BucketRecord;
-use quorate::replication::Level;
-use quorate::types::{ByteCount, Code, ExtentId, Key, UploadId};
+use quorate_base::types::{ByteCount, Code, ExtentId, Key, UploadId};
+use quorate_blob::{BlobRepairSettings, CHUNK_BYTES};
+use quorate_catalog::{CatalogLimits, CompletedPart, ListObjects, NewObject};
+use quorate_cluster::tables::Level;
+use quorate_node::Node;
+use quorate_registry::BucketRecord;
 use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::world::World;
 

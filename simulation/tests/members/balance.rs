@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use quorate::ring::{Layout, Partition};
-use quorate::types::NodeId;
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::NodeId;
 
 use super::split_rules::{changed, first_layout};
 

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use quorate::reconfiguration::{MoveProgress, SplitBuilder, SplitError, StepInput, advance};
-use quorate::ring::{Capacity, Layout, Member, Partition, PartitionCount, Token};
-use quorate::types::{ClusterId, NodeId, Zone};
+use quorate_base::reconfiguration::{MoveProgress, SplitBuilder, SplitError, StepInput, advance};
+use quorate_base::ring::{Capacity, Layout, Member, Partition, PartitionCount, Token};
+use quorate_base::types::{ClusterId, NodeId, Zone};
 
 const SHARD: Bytes = Bytes::from_static(b"a bucket's shard 0");
 

@@ -8,19 +8,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::catalog::{ListEntry, ListObjects, NewObject, WriteCondition};
-use quorate::causality::HybridTime;
-use quorate::codec::murmur128;
-use quorate::replication::{QuorumStatus, ReadDetail, RowKey, TableId};
-use quorate::ring::{Layout, Partition};
-use quorate::store::Family;
-use quorate::topology::StagedChange;
-use quorate::types::{ByteCount, Key};
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::murmur128;
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::{ByteCount, Key};
+use quorate_catalog::{ListEntry, ListObjects, NewObject, WriteCondition};
+use quorate_cluster::tables::{QuorumStatus, ReadDetail, RowKey, TableId};
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::scenario::{RunOptions, find, key_in_first_shards};
 use quorate_simulation::trace::TextLog;
 use quorate_simulation::world::{World, simulate};
+use quorate_store::Family;
+use quorate_topology::StagedChange;
 
 use super::split_rules::{changed, doubled};
 use super::{STACK_BYTES, TestCluster, id};

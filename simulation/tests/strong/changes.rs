@@ -4,16 +4,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::catalog::{
+use quorate_base::types::UploadId;
+use quorate_catalog::{
     CatalogError, CompletedPart, NewObject, ObjectSettingsChange, VersionId, WriteCondition,
 };
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId, RegistryError, Versioning};
-use quorate::replication::{Level, TableId};
-use quorate::store::Family;
-use quorate::types::UploadId;
+use quorate_cluster::tables::{Level, TableId};
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId, RegistryError, Versioning};
 use quorate_simulation::faults::{Fault, FaultTarget, Kind};
+use quorate_store::Family;
 
-use crate::harness::{REQUEST_TIME_MAX, TestCluster, TextBody, key, with_cluster, with_cluster_of};
+use crate::strong::harness::{
+    REQUEST_TIME_MAX, TestCluster, TextBody, key, with_cluster, with_cluster_of,
+};
 
 /// An upper bound on the number of disk accesses that a node waits for during startup.
 const STARTUP_STEPS_MAX: u64 = 16;
@@ -81,7 +83,7 @@ fn gateway_that_missed_enabling_versioning_preserves_the_old_version() {
     with_cluster(36, Level::Strong, |harness| async move {
         let old = harness.put(1, "k", "old", WriteCondition::Always).await.unwrap();
         harness.sleep(5).await;
-        harness.cluster.crash(crate::harness::id(1));
+        harness.cluster.crash(crate::strong::harness::id(1));
         harness.sleep(20).await;
         let catalog = harness.node(2).catalog.clone();
         let bucket =
@@ -113,7 +115,7 @@ fn uncertain_write_from_before_versioning_does_not_replace_later_writes() {
         harness.isolate(1);
         harness.assert_unavailable(harness.put(1, "k", "on one", WriteCondition::Always)).await;
         let records = |node: u8| {
-            let mut rows = harness.cluster.rows(crate::harness::id(node));
+            let mut rows = harness.cluster.rows(crate::strong::harness::id(node));
             rows.retain(|(family, _), _| *family == Family::Objects);
             rows
         };
@@ -181,13 +183,17 @@ fn no_member_applies_an_undecided_change() {
 #[test]
 fn wiped_node_votes_again_despite_concurrent_bucket_changes() {
     with_cluster(39, Level::Strong, |harness| async move {
-        harness.cluster.crash(crate::harness::id(3));
-        harness.cluster.wipe(crate::harness::id(3)).unwrap();
+        harness.cluster.crash(crate::strong::harness::id(3));
+        harness.cluster.wipe(crate::strong::harness::id(3)).unwrap();
         // Slow links delay the node's rebuild.
         let network = harness.cluster.world().network();
         let slow = network.usual_quality().slow(Duration::from_millis(500));
         for (from, to) in [(1, 3), (3, 1), (2, 3), (3, 2)] {
-            network.set_quality(crate::harness::id(from), crate::harness::id(to), slow);
+            network.set_quality(
+                crate::strong::harness::id(from),
+                crate::strong::harness::id(to),
+                slow,
+            );
         }
         harness.start(3).await;
         let has_vote = || harness.node(3).coordinator.replica().electorates().has_vote();
@@ -233,12 +239,16 @@ fn bucket_deletion_succeeds_when_another_member_finishes_it() {
         // Nodes 1 and 2 cannot reach each other, so each runs its own Paxos rounds. Node 3 votes in
         // both.
         for (from, to) in [(1, 2), (2, 1)] {
-            network.cut(crate::harness::id(from), crate::harness::id(to));
+            network.cut(crate::strong::harness::id(from), crate::strong::harness::id(to));
         }
         // Node 2 is slow to verify that the bucket is empty.
         let slow = network.usual_quality().slow(Duration::from_millis(300));
         for (from, to) in [(2, 3), (3, 2)] {
-            network.set_quality(crate::harness::id(from), crate::harness::id(to), slow);
+            network.set_quality(
+                crate::strong::harness::id(from),
+                crate::strong::harness::id(to),
+                slow,
+            );
         }
         // Waits until the connections between nodes 1 and 2 are lost.
         harness.sleep(10).await;
@@ -291,7 +301,7 @@ fn deleted_bucket_name_is_reusable_after_purging() {
 fn buckets_can_change_while_the_first_members_disk_is_failed() {
     with_cluster(41, Level::Strong, |harness| async move {
         harness.put(2, "k", "old", WriteCondition::Always).await.unwrap();
-        harness.cluster.strike(Fault::at(Kind::SyncError, crate::harness::id(1)));
+        harness.cluster.strike(Fault::at(Kind::SyncError, crate::strong::harness::id(1)));
         // Waits until the other nodes know about the disk failure.
         harness.sleep(20).await;
 
@@ -308,7 +318,7 @@ fn buckets_can_change_while_the_first_members_disk_is_failed() {
         assert!(matches!(rejected, Err(RegistryError::BucketNotEmpty)), "{rejected:?}");
         let restored = harness.node(3).directory.bucket("tests").unwrap();
         put_into(&harness, 3, &restored, ("new", WriteCondition::Always)).await.unwrap();
-        harness.cluster.relieve(Fault::at(Kind::SyncError, crate::harness::id(1)));
+        harness.cluster.relieve(Fault::at(Kind::SyncError, crate::strong::harness::id(1)));
     });
 }
 
@@ -317,7 +327,7 @@ fn deleting_a_bucket_removes_its_uploads() {
     with_cluster(40, Level::Strong, |harness| async move {
         upload(&harness, "open", "never completed").await;
         let rows = |node: u8| {
-            let rows = harness.cluster.rows(crate::harness::id(node));
+            let rows = harness.cluster.rows(crate::strong::harness::id(node));
             rows.keys().filter(|(family, _)| *family == Family::Uploads).count()
         };
         assert_eq!(
@@ -345,7 +355,7 @@ fn promises_for_nonexistent_keys_are_purged() {
             assert!(matches!(rejected, Err(CatalogError::NoSuchKey)), "{rejected:?}");
         }
         let votes = || {
-            let rows = harness.cluster.rows(crate::harness::id(1));
+            let rows = harness.cluster.rows(crate::strong::harness::id(1));
             rows.keys().filter(|(family, _)| *family == Family::Votes).count()
         };
         let before = votes();
@@ -425,8 +435,8 @@ fn hinted_writes_after_leaving_strong_supersede_paxos_writes() {
         let network = harness.cluster.world().network();
         let links = || [1, 2, 3].into_iter().flat_map(|one| [(one, 4), (one, 5)]);
         for (one, other) in links() {
-            network.cut(crate::harness::id(one), crate::harness::id(other));
-            network.cut(crate::harness::id(other), crate::harness::id(one));
+            network.cut(crate::strong::harness::id(one), crate::strong::harness::id(other));
+            network.cut(crate::strong::harness::id(other), crate::strong::harness::id(one));
         }
         // Waits until the other nodes are known to be down.
         harness.sleep(30).await;
@@ -454,10 +464,10 @@ fn hinted_writes_after_leaving_strong_supersede_paxos_writes() {
 #[test]
 fn wiped_node_has_no_vote_whichever_startup_step_is_slow() {
     with_cluster(44, Level::Strong, |harness| async move {
-        let (world, three) = (Arc::clone(harness.cluster.world()), crate::harness::id(3));
+        let (world, three) = (Arc::clone(harness.cluster.world()), crate::strong::harness::id(3));
         // The partition prevents node 3 from recovering its votes.
         for (from, to) in [(2, 3), (3, 2)] {
-            world.network().cut(crate::harness::id(from), crate::harness::id(to));
+            world.network().cut(crate::strong::harness::id(from), crate::strong::harness::id(to));
         }
         harness.cluster.crash(three);
         harness.cluster.wipe(three).unwrap();

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use quorate::catalog::{CatalogError, KvBase, WriteCondition};
-use quorate::registry::settings::{BucketSettings, KvMode};
-use quorate::registry::{CreateBucket, OwnerId};
-use quorate::replication::Level;
+use quorate_catalog::{CatalogError, KvBase, WriteCondition};
+use quorate_cluster::tables::Level;
+use quorate_registry::settings::{BucketSettings, KvMode};
+use quorate_registry::{CreateBucket, OwnerId};
 
-use crate::harness::{key, with_cluster};
+use crate::strong::harness::{key, with_cluster};
 
 const CLIENTS: u8 = 32;
 

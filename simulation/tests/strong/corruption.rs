@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate::catalog::{KvBase, ListVersions, WriteCondition};
-use quorate::registry::settings::{BucketSettings, KvMode};
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
-use quorate::replication::Level;
-use quorate::store::Family;
+use quorate_catalog::{KvBase, ListVersions, WriteCondition};
+use quorate_cluster::tables::Level;
+use quorate_registry::settings::{BucketSettings, KvMode};
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
+use quorate_store::Family;
 
-use crate::harness::{TestCluster, id, key, with_cluster, with_cluster_of};
+use crate::strong::harness::{TestCluster, id, key, with_cluster, with_cluster_of};
 
 /// The content that clients write and the tests corrupt.
 const TEXT: &str = "a text that is found in its row";

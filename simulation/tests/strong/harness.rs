@@ -8,13 +8,13 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use futures_util::{FutureExt, StreamExt};
-use quorate::catalog::{
+use quorate_base::types::{Key, NodeId};
+use quorate_catalog::{
     BodyError, BodyMd5, BodySource, CatalogError, NewObject, VerifiedBody, WriteCondition,
 };
-use quorate::node::Node;
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId};
-use quorate::replication::{Level, RepairSettings};
-use quorate::types::{Key, NodeId};
+use quorate_cluster::tables::{Level, RepairSettings};
+use quorate_node::Node;
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};

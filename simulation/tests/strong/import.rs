@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use quorate::catalog::{DeletionRequest, OriginObject, WriteCondition};
-use quorate::env::UnixMillis;
-use quorate::registry::BucketRecord;
-use quorate::registry::settings::{Purpose, SubscriptionRules};
-use quorate::replication::Level;
+use quorate_base::env::UnixMillis;
+use quorate_catalog::{DeletionRequest, OriginObject, WriteCondition};
+use quorate_cluster::tables::Level;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{Purpose, SubscriptionRules};
 
-use crate::harness::{TestCluster, TextBody, key, with_cluster};
+use crate::strong::harness::{TestCluster, TextBody, key, with_cluster};
 
 /// Starts an import from each of `origins`, ends any other import, and returns the bucket.
 async fn set_imports(harness: &TestCluster, origins: &[&str]) -> Arc<BucketRecord> {

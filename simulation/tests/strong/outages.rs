@@ -10,17 +10,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::catalog::{DeletionRequest, KvBase, KvWriteReceipt, WriteCondition};
-use quorate::env::probe::{self, Listener};
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId, RegistryError, Versioning};
-use quorate::replication::{Level, Outcome, RepairSettings};
-use quorate::ring::{Epoch, LayoutAssignment, LayoutDraft, LayoutVersion, Partition, Reassignment};
-use quorate::store::Family;
+use quorate_base::env::probe::{self, Listener};
+use quorate_base::ring::{
+    Epoch, LayoutAssignment, LayoutDraft, LayoutVersion, Partition, Reassignment,
+};
+use quorate_catalog::{DeletionRequest, KvBase, KvWriteReceipt, WriteCondition};
+use quorate_cluster::tables::{Level, Outcome, RepairSettings};
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId, RegistryError, Versioning};
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
+use quorate_store::Family;
 
-use crate::harness::{TestCluster, id, key};
+use crate::strong::harness::{TestCluster, id, key};
 
 /// The only partition.
 const PARTITION: Partition = Partition(0);

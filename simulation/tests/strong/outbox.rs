@@ -8,19 +8,19 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
-use quorate::catalog::{
+use quorate_catalog::{
     BacklogLimit, CatalogError, DeletionRequest, Delivery, DeliveryError, DeliveryRequest,
     ObjectSettings, OverflowPolicy, ReplicationStatus, WriteCondition,
 };
-use quorate::registry::settings::{
+use quorate_cluster::tables::Level;
+use quorate_registry::settings::{
     EventKind, NotificationRule, Purpose, ReplicationRule, SubscriptionRules,
 };
-use quorate::registry::{BucketRecord, RegistryError, Versioning};
-use quorate::replication::Level;
-use quorate::store::Family;
+use quorate_registry::{BucketRecord, RegistryError, Versioning};
 use quorate_simulation::coverage::ArmedCrash;
+use quorate_store::Family;
 
-use crate::harness::{TestCluster, id, key, with_cluster};
+use crate::strong::harness::{TestCluster, id, key, with_cluster};
 
 /// The number of pending events at which the target blocks writes.
 const PENDING_MAX: u64 = 200;

@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use quorate::catalog::{
+use quorate_base::ring::Partition;
+use quorate_catalog::{
     CatalogError, CompletedPart, DeletionRequest, NewObject, ObjectSettingsChange, WriteCondition,
 };
-use quorate::replication::{
+use quorate_cluster::tables::{
     Level, Outcome, ReplicationError, RowKey, RowWrite, TableId, WritePurpose,
 };
-use quorate::ring::Partition;
-use quorate::store::Family;
 use quorate_jepsen::checker::register::Action;
 use quorate_jepsen::checker::search::{Operation, SearchOutcome, search};
+use quorate_store::Family;
 
-use crate::harness::{TestCluster, TextBody, id, key, with_cluster, with_cluster_of};
+use crate::strong::harness::{TestCluster, TextBody, id, key, with_cluster, with_cluster_of};
 
 #[test]
 fn exactly_one_concurrent_create_wins() {
@@ -275,7 +275,7 @@ fn minority_returns_unavailable_in_bounded_time() {
                 harness.assert_unavailable(harness.put(1, name, "by a minority", condition)).await;
             }
         }
-        let listing = quorate::catalog::ListObjects { max: 10, ..Default::default() };
+        let listing = quorate_catalog::ListObjects { max: 10, ..Default::default() };
         harness.assert_unavailable(catalog.list_objects(&bucket, &listing)).await;
     });
 }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use quorate::catalog::{CatalogError, KvBase, KvRead, KvScan};
-use quorate::registry::settings::{BucketSettings, KvMode};
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId, RegistryError};
-use quorate::replication::{Level, Outcome};
+use quorate_catalog::{CatalogError, KvBase, KvRead, KvScan};
+use quorate_cluster::tables::{Level, Outcome};
+use quorate_registry::settings::{BucketSettings, KvMode};
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId, RegistryError};
 
-use crate::harness::{TestCluster, id, key, with_cluster};
+use crate::strong::harness::{TestCluster, id, key, with_cluster};
 
 /// Creates a bucket with sloppy objects and strong keys. The two settings are independent.
 async fn bucket(harness: &TestCluster) -> Arc<BucketRecord> {

@@ -1,12 +1,12 @@
 //! Registry tests: the cost of buckets and credentials while nothing changes, and the data that
 //! remains after they are deleted.
 
-use quorate::registry::settings::{Quota, Right, Rights, SettingsChange};
-use quorate::registry::{CreateBucket, OwnerId, RegistryError};
-use quorate::replication::Level;
-use quorate::store::Family;
+use quorate_cluster::tables::Level;
+use quorate_registry::settings::{Quota, Right, Rights, SettingsChange};
+use quorate_registry::{CreateBucket, OwnerId, RegistryError};
+use quorate_store::Family;
 
-use crate::harness::{TestCluster, id, with_cluster};
+use crate::strong::harness::{TestCluster, id, with_cluster};
 
 fn full_table_reads(harness: &TestCluster) -> u64 {
     harness

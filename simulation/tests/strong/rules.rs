@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::catalog::{NewObject, ObjectSettingsChange, WriteCondition};
-use quorate::replication::{
+use quorate_base::ring::Partition;
+use quorate_catalog::{NewObject, ObjectSettingsChange, WriteCondition};
+use quorate_cluster::tables::{
     CLOCK_DRIFT_MAX, Level, ReplicationError, RowKey, RowWrite, TableId, WritePurpose,
 };
-use quorate::ring::Partition;
-use quorate::store::Family;
 use quorate_simulation::coverage::ArmedCrash;
+use quorate_store::Family;
 
-use crate::harness::{TestCluster, TextBody, id, key, with_cluster};
+use crate::strong::harness::{TestCluster, TextBody, id, key, with_cluster};
 
 /// Returns the raw object records of a node.
 fn records(harness: &TestCluster, number: u8) -> BTreeMap<(Family, Bytes), Bytes> {

@@ -11,22 +11,22 @@ use async_trait::async_trait;
 use futures_util::future::{join, join_all};
 use http::{Request, Response};
 use parking_lot::Mutex;
-use quorate::catalog::{NewObject, WriteCondition};
-use quorate::client::TransportError;
-use quorate::client::outbound::{
+use quorate_base::env::Workers;
+use quorate_catalog::{NewObject, WriteCondition};
+use quorate_cluster::tables::{Level, Outcome};
+use quorate_network::client::TransportError;
+use quorate_network::client::outbound::{
     Connector, InvalidCa, Outbound, OutboundBody, full_body, read_body,
 };
-use quorate::env::Workers;
-use quorate::node::Node;
-use quorate::registry::settings::BucketSettings;
-use quorate::registry::{CreateBucket, OwnerId, Registry, RegistryError};
-use quorate::replication::{Level, Outcome};
-use quorate::sites::{AddSite, SiteAddress, Sites};
+use quorate_node::Node;
+use quorate_registry::settings::BucketSettings;
+use quorate_registry::{CreateBucket, OwnerId, Registry, RegistryError};
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
+use quorate_sync::sites::{AddSite, SiteAddress, Sites};
 
-use crate::harness::{TextBody, id, key};
+use crate::strong::harness::{TextBody, id, key};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
-use quorate::catalog::{CatalogError, CompletedPart, CompletionRequest, NewObject, WriteCondition};
-use quorate::replication::{Level, Outcome};
-use quorate::types::UploadId;
+use quorate_base::types::UploadId;
+use quorate_catalog::{CatalogError, CompletedPart, CompletionRequest, NewObject, WriteCondition};
+use quorate_cluster::tables::{Level, Outcome};
 use quorate_simulation::coverage::ArmedCrash;
 
-use crate::harness::{TestCluster, TextBody, id, key, with_cluster};
+use crate::strong::harness::{TestCluster, TextBody, id, key, with_cluster};
 
 /// Creates an upload with one part, and returns its ID and the part list for completing it.
 async fn upload(harness: &TestCluster, name: &str) -> (UploadId, Vec<CompletedPart>) {

@@ -9,7 +9,8 @@
 use reed_solomon_erasure::galois_8::Field as Accelerated;
 use reed_solomon_erasure::{Error, Field, ReedSolomon};
 
-use crate::types::Code;
+use quorate_base::env::log;
+use quorate_base::types::Code;
 
 /// The crate's GF(2^8) without its SIMD code: slices are multiplied by the trait's default methods.
 pub(super) struct Portable;
@@ -60,7 +61,7 @@ impl Kernel {
         if can_run_simd_code() {
             return ReedSolomon::new(data, parity).map(Self::Accelerated);
         }
-        tracing::warn!(
+        log::warn!(
             %code,
             "selected the slow portable erasure coder because this CPU cannot run the binary's \
              SIMD code; rebuild with RUST_REED_SOLOMON_ERASURE_ARCH=nehalem to require only \
@@ -112,7 +113,7 @@ mod tests {
     use reed_solomon_erasure::ReedSolomon;
 
     use super::Kernel;
-    use crate::types::Code;
+    use quorate_base::types::Code;
 
     #[test]
     fn the_portable_kernel_computes_the_same_bytes_as_the_selected_one() {

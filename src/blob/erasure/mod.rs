@@ -1,4 +1,4 @@
-//! Erasure coding of extents. With a [`Code`](crate::types::Code) `k+m`, an extent has k data
+//! Erasure coding of extents. With a [`Code`](quorate_base::types::Code) `k+m`, an extent has k data
 //! fragments and m parity fragments, each on a different node. Any k fragments can reconstruct the
 //! extent.
 //!
@@ -48,5 +48,5 @@ pub(super) use read::deliver_erasure_coded;
 pub(super) use rebuild::FragmentRebuilder;
 pub(super) use source::FragmentSource;
 pub(super) use stripes::Stripes;
-pub(crate) use write::fragment_write_quorum;
+pub use write::fragment_write_quorum;
 pub(super) use write::{StripeEncoder, zone_safe_fragment_count};

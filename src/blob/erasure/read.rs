@@ -17,14 +17,14 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::blob::error::BlobError;
-use crate::blob::extent::ExtentRef;
-use crate::blob::peer_query::query_fragment;
-use crate::blob::sink::{PlacedExtent, ReadProgress, Sink};
-use crate::codec::Crc32c;
-use crate::env::{TaskHandle, blocking, deadline_in, probe, timeout_at};
-use crate::membership::Liveness;
-use crate::types::{Code, FailureCause, NodeId, ReplicaFailures};
+use crate::error::BlobError;
+use crate::extent::ExtentRef;
+use crate::peer_query::query_fragment;
+use crate::sink::{PlacedExtent, ReadProgress, Sink};
+use quorate_base::codec::Crc32c;
+use quorate_base::env::{TaskHandle, blocking, deadline_in, probe, timeout_at};
+use quorate_base::types::{Code, FailureCause, NodeId, ReplicaFailures};
+use quorate_cluster::membership::Liveness;
 
 use super::reed_solomon::reconstruct_stripe;
 use super::source::{FragmentChunks, FragmentError, FragmentSource, VerifiedChunk};
@@ -73,7 +73,7 @@ pub(super) struct ErasureReader {
 
 /// Sends a range of an erasure-coded extent to `sink`. Returns false if the sink stops accepting
 /// chunks.
-pub(in crate::blob) async fn deliver_erasure_coded(
+pub(crate) async fn deliver_erasure_coded(
     fragments: FragmentSource,
     placed: &PlacedExtent,
     code: Code,

@@ -8,18 +8,18 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 
-use crate::blob::context::BlobContext;
-use crate::blob::error::BlobError;
-use crate::blob::extent::{ErasureCoding, ExtentRecord, LOCAL_SLOT, extent_row};
-use crate::blob::extent_row::{ExtentRow, ExtentState};
-use crate::blob::peer_query::query_fragment;
-use crate::blob::sink::PlacedExtent;
-use crate::blob::wire::FragmentClaim;
-use crate::codec::{decode_format, encode_format};
-use crate::env::probe;
-use crate::membership::Liveness;
-use crate::replication::{ReadDetail, ReplicaSet, ReplicationError};
-use crate::types::{ExtentId, NodeId};
+use crate::context::BlobContext;
+use crate::error::BlobError;
+use crate::extent::{ErasureCoding, ExtentRecord, LOCAL_SLOT, extent_row};
+use crate::extent_row::{ExtentRow, ExtentState};
+use crate::peer_query::query_fragment;
+use crate::sink::PlacedExtent;
+use crate::wire::FragmentClaim;
+use quorate_base::codec::{decode_format, encode_format};
+use quorate_base::env::{log, probe};
+use quorate_base::types::{ExtentId, NodeId};
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::{ReadDetail, ReplicaSet, ReplicationError};
 
 use super::read::{ErasureReader, windows};
 use super::source::FragmentSource;
@@ -72,7 +72,7 @@ fn select_fragment(me: NodeId, assignment: &FragmentAssignment<'_>, stripes: Str
 
 /// The component that rebuilds this node's fragments and resolves duplicate fragments.
 #[derive(Clone)]
-pub(in crate::blob) struct FragmentRebuilder {
+pub(crate) struct FragmentRebuilder {
     context: Arc<BlobContext>,
     fragments: FragmentSource,
     /// Extents for which some replicas have not yet reported their fragment.
@@ -80,7 +80,7 @@ pub(in crate::blob) struct FragmentRebuilder {
 }
 
 impl FragmentRebuilder {
-    pub(in crate::blob) fn new(context: &Arc<BlobContext>, fragments: &FragmentSource) -> Self {
+    pub(crate) fn new(context: &Arc<BlobContext>, fragments: &FragmentSource) -> Self {
         Self {
             context: Arc::clone(context),
             fragments: fragments.clone(),
@@ -105,7 +105,7 @@ impl FragmentRebuilder {
     }
 
     /// Returns the number of bytes of an extent that this node should store.
-    pub(in crate::blob) fn local_length(&self, extent: ExtentId, row: &ExtentRow) -> u64 {
+    pub(crate) fn local_length(&self, extent: ExtentId, row: &ExtentRow) -> u64 {
         match (&row.coded, self.context.local_fragment_record(extent)) {
             (None, _) => row.length,
             (Some(coded), Some((record, _))) => {
@@ -117,7 +117,7 @@ impl FragmentRebuilder {
     }
 
     /// Copies or decodes a fragment of an extent, and seals it locally.
-    pub(in crate::blob) async fn rebuild_fragment(
+    pub(crate) async fn rebuild_fragment(
         &self,
         placed: &PlacedExtent,
         row: &ExtentRow,
@@ -166,7 +166,7 @@ impl FragmentRebuilder {
         fragment: u8,
     ) -> Result<(), BlobError> {
         let (extent, segments) = (placed.extent.id, self.context.segments.for_repairs());
-        let stopped = |error: crate::store::StoreError| BlobError::Replication(error.into());
+        let stopped = |error: quorate_store::StoreError| BlobError::Replication(error.into());
         // Check for free space first, to avoid transferring data that would be rejected.
         segments.check_headroom(0).map_err(stopped)?;
         let (stripes, wanted) = (reader.stripes, BTreeSet::from([fragment]));
@@ -255,13 +255,13 @@ impl FragmentRebuilder {
         };
         if let Err(error) = replaced.await {
             // The next scrub detects the duplicate again.
-            tracing::info!(%extent, %error, "failed to replace a duplicate fragment");
+            log::info!(%extent, %error, "failed to replace a duplicate fragment");
         }
     }
 
     /// Checks whether another replica has the same fragment as this node, and resolves the
     /// duplicate.
-    pub(in crate::blob) async fn check_for_duplicate(&self, extent: ExtentId) {
+    pub(crate) async fn check_for_duplicate(&self, extent: ExtentId) {
         let Some((record, coded)) = self.context.local_fragment_record(extent) else { return };
         let replicas = self.effective_replicas(extent.as_bytes(), coded.code.fragments());
         let replicas = replicas.unwrap_or_default();
@@ -273,7 +273,7 @@ impl FragmentRebuilder {
     }
 
     /// Repeats the duplicate check for extents whose replicas did not all respond.
-    pub(in crate::blob) async fn recheck_unconfirmed(&self) {
+    pub(crate) async fn recheck_unconfirmed(&self) {
         let batch: Vec<ExtentId> =
             self.unconfirmed.lock().iter().take(RECHECK_BATCH_SIZE).copied().collect();
         for extent in batch {
@@ -287,7 +287,7 @@ impl FragmentRebuilder {
     /// Returns the number of this node's fragment in response to a peer's query. If the replica in
     /// `claim` precedes this node and has the same fragment, this node switches to another
     /// fragment. A fragment that may be corrupt is not reported if the query carries a claim.
-    pub(in crate::blob) fn report_fragment(
+    pub(crate) fn report_fragment(
         &self,
         extent: ExtentId,
         claim: Option<FragmentClaim>,
@@ -319,8 +319,8 @@ mod tests {
     use proptest::prelude::*;
 
     use super::{FragmentAssignment, select_fragment};
-    use crate::blob::erasure::stripes::Stripes;
-    use crate::types::{Code, NodeId};
+    use crate::erasure::stripes::Stripes;
+    use quorate_base::types::{Code, NodeId};
 
     fn node(number: u8) -> NodeId {
         NodeId::from_bytes([number; 16])

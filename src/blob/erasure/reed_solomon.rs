@@ -12,8 +12,8 @@ use std::sync::{Arc, LazyLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::store::Scratch;
-use crate::types::Code;
+use quorate_base::types::Code;
+use quorate_store::Scratch;
 
 use super::kernel::Kernel;
 
@@ -112,7 +112,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::{encode_parity, reconstruct_stripe};
-    use crate::types::Code;
+    use quorate_base::types::Code;
 
     fn code(data: u8, parity: u8) -> Code {
         Code::new(data, parity).unwrap()

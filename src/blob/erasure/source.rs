@@ -6,15 +6,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::blob::context::BlobContext;
-use crate::blob::extent::{ExtentRef, LOCAL_SLOT};
-use crate::blob::registrar::ExtentRegistrar;
-use crate::blob::wire::{BLOB_SERVICE, BlobRequest, FragmentHeader, PieceHeader, STALL_MAX};
-use crate::codec::{Crc32c, decode_message, encode_message};
-use crate::env::{deadline_in, timeout_at};
-use crate::net::{BulkStream, HandlerError};
-use crate::store::StoreError;
-use crate::types::{ExtentId, NodeId};
+use crate::context::BlobContext;
+use crate::extent::{ExtentRef, LOCAL_SLOT};
+use crate::registrar::ExtentRegistrar;
+use crate::wire::{BLOB_SERVICE, BlobRequest, FragmentHeader, PieceHeader, STALL_MAX};
+use quorate_base::codec::{Crc32c, decode_message, encode_message};
+use quorate_base::env::{deadline_in, timeout_at};
+use quorate_base::types::{ExtentId, NodeId};
+use quorate_network::net::{BulkStream, HandlerError};
+use quorate_store::StoreError;
 
 use super::stripes::Stripes;
 
@@ -50,13 +50,13 @@ impl From<String> for FragmentError {
 
 /// The component that reads the chunks of a fragment from the local disks or from a peer.
 #[derive(Clone)]
-pub(in crate::blob) struct FragmentSource {
+pub(crate) struct FragmentSource {
     pub(super) context: Arc<BlobContext>,
     registrar: ExtentRegistrar,
 }
 
 impl FragmentSource {
-    pub(in crate::blob) fn new(context: &Arc<BlobContext>, registrar: &ExtentRegistrar) -> Self {
+    pub(crate) fn new(context: &Arc<BlobContext>, registrar: &ExtentRegistrar) -> Self {
         Self { context: Arc::clone(context), registrar: registrar.clone() }
     }
 
@@ -103,7 +103,7 @@ impl FragmentSource {
     }
 
     /// Sends this node's fragment for a range of stripes to a peer.
-    pub(in crate::blob) async fn serve_fragment(
+    pub(crate) async fn serve_fragment(
         &self,
         extent: ExtentId,
         (first, end): (u32, u32),

@@ -7,19 +7,19 @@
 
 use std::ops::Range;
 
-use crate::blob::extent::{CHUNK_BYTES, chunk_count};
-use crate::types::Code;
+use crate::extent::{CHUNK_BYTES, chunk_count};
+use quorate_base::types::Code;
 
 /// The stripe geometry of an extent. Fragments are numbered from 1, with the data fragments first.
 /// Number 0 denotes a full replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::blob) struct Stripes {
+pub(crate) struct Stripes {
     pub(super) code: Code,
     length: u64,
 }
 
 impl Stripes {
-    pub(in crate::blob) const fn new(code: Code, length: u64) -> Self {
+    pub(crate) const fn new(code: Code, length: u64) -> Self {
         Self { code, length }
     }
 
@@ -61,19 +61,19 @@ impl Stripes {
     }
 
     /// Returns the number of chunks in a fragment.
-    pub(in crate::blob) fn chunks(self, fragment: u8) -> u32 {
+    pub(crate) fn chunks(self, fragment: u8) -> u32 {
         let count = self.count();
         let has_last_chunk = count > 0 && self.chunk_length(count - 1, fragment) > 0;
         if has_last_chunk { count } else { count.saturating_sub(1) }
     }
 
     /// Returns the length of a fragment in bytes.
-    pub(in crate::blob) fn fragment_length(self, fragment: u8) -> u64 {
+    pub(crate) fn fragment_length(self, fragment: u8) -> u64 {
         (0..self.chunks(fragment)).map(|stripe| self.chunk_length(stripe, fragment) as u64).sum()
     }
 
     /// Returns all fragment numbers.
-    pub(in crate::blob) fn fragments(self) -> impl Iterator<Item = u8> {
+    pub(crate) fn fragments(self) -> impl Iterator<Item = u8> {
         1..=u8::try_from(self.code.fragments()).unwrap_or(u8::MAX)
     }
 }
@@ -83,9 +83,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::Stripes;
-    use crate::blob::extent::{CHUNK_BYTES, EXTENT_BYTES_MAX, ErasureCoding, chunk_count};
-    use crate::codec::Crc32c;
-    use crate::types::Code;
+    use crate::extent::{CHUNK_BYTES, EXTENT_BYTES_MAX, ErasureCoding, chunk_count};
+    use quorate_base::codec::Crc32c;
+    use quorate_base::types::Code;
 
     const CHUNK: u64 = CHUNK_BYTES as u64;
 

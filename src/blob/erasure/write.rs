@@ -2,17 +2,17 @@
 
 use bytes::Bytes;
 
-use crate::blob::error::BlobError;
-use crate::blob::extent::{BlobWriteParams, ErasureCoding};
-use crate::blob::lane::Piece;
-use crate::codec::Crc32c;
-use crate::replication::Level;
-use crate::types::Code;
+use crate::error::BlobError;
+use crate::extent::{BlobWriteParams, ErasureCoding};
+use crate::lane::Piece;
+use quorate_base::codec::Crc32c;
+use quorate_base::types::Code;
+use quorate_cluster::tables::Level;
 
 use super::reed_solomon::encode_parity;
 
 /// Returns the number of fragments that must be synced before a write is acknowledged.
-pub(crate) fn fragment_write_quorum(code: Code, level: Level) -> usize {
+pub fn fragment_write_quorum(code: Code, level: Level) -> usize {
     match (code.parity(), level) {
         (1, _) | (_, Level::All) => code.fragments(),
         _ => code.fragments() - 1,
@@ -25,7 +25,7 @@ pub(crate) fn fragment_write_quorum(code: Code, level: Level) -> usize {
 /// A replicated write survives the loss of a zone once two replicas have acknowledged it. If one
 /// zone holds as many fragments as the code has parity fragments, all fragments must be durable to
 /// give the same guarantee.
-pub(in crate::blob) fn zone_safe_fragment_count(
+pub(crate) fn zone_safe_fragment_count(
     code: Code,
     params: &BlobWriteParams,
     zone_load: usize,
@@ -37,45 +37,45 @@ pub(in crate::blob) fn zone_safe_fragment_count(
 }
 
 /// The encoder for an extent that is being written. It buffers the current stripe.
-pub(in crate::blob) struct StripeEncoder {
-    pub(in crate::blob) code: Code,
+pub(crate) struct StripeEncoder {
+    pub(crate) code: Code,
     stripe: Vec<Bytes>,
     checksums: Vec<Crc32c>,
     stripes: u32,
 }
 
 /// A piece with the number of the fragment that it belongs to.
-pub(in crate::blob) type FragmentPiece = (u8, Piece);
+pub(crate) type FragmentPiece = (u8, Piece);
 
 fn fragment_piece(fragment: usize, number: u32, crc: Crc32c, payload: Bytes) -> FragmentPiece {
     (u8::try_from(fragment).unwrap_or(u8::MAX), Piece::Chunk { number, crc, payload })
 }
 
 impl StripeEncoder {
-    pub(in crate::blob) const fn new(code: Code) -> Self {
+    pub(crate) const fn new(code: Code) -> Self {
         Self { code, stripe: Vec::new(), checksums: Vec::new(), stripes: 0 }
     }
 
     /// Returns whether `chunks` is enough to start the extent. With an erasure code, that requires
     /// a full stripe, and smaller data is replicated.
-    pub(in crate::blob) fn has_enough_chunks(params: &BlobWriteParams, chunks: usize) -> bool {
+    pub(crate) fn has_enough_chunks(params: &BlobWriteParams, chunks: usize) -> bool {
         params.code.is_none_or(|code| chunks >= code.data())
     }
 
     /// Adds the next data chunk, and returns it with its fragment number.
-    pub(in crate::blob) fn push_chunk(&mut self, crc: Crc32c, chunk: Bytes) -> FragmentPiece {
+    pub(crate) fn push_chunk(&mut self, crc: Crc32c, chunk: Bytes) -> FragmentPiece {
         self.checksums.push(crc);
         self.stripe.push(chunk.clone());
         fragment_piece(self.stripe.len(), self.stripes, crc, chunk)
     }
 
     /// Returns whether the stripe has all its data chunks, so that its parity can be sent.
-    pub(in crate::blob) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.stripe.len() == self.code.data()
     }
 
     /// Ends the current stripe and returns its parity chunks.
-    pub(in crate::blob) fn end_stripe(&mut self) -> Result<Vec<FragmentPiece>, BlobError> {
+    pub(crate) fn end_stripe(&mut self) -> Result<Vec<FragmentPiece>, BlobError> {
         let (code, data) = (self.code, std::mem::take(&mut self.stripe));
         if data.is_empty() {
             return Ok(Vec::new());
@@ -92,7 +92,7 @@ impl StripeEncoder {
     }
 
     /// Returns the coding parameters that every seal stores.
-    pub(in crate::blob) fn parameters(&self) -> ErasureCoding {
+    pub(crate) fn parameters(&self) -> ErasureCoding {
         ErasureCoding::new(self.code, &self.checksums)
     }
 }

@@ -14,19 +14,20 @@
 
 use bytes::Bytes;
 
-use crate::blob::ObjectName;
-use crate::catalog::error::CatalogError;
-use crate::catalog::row_keys::{object_row_of, uploads_of_key};
-use crate::catalog::rows::{
+use crate::error::CatalogError;
+use crate::row_keys::{object_row_of, uploads_of_key};
+use crate::rows::{
     ObjectRow, UploadKind, UploadRow, UploadState, VersionName, VersionRow, VersionState,
     version_row_of,
 };
-use crate::catalog::service::ReplicationParams;
-use crate::catalog::versions::VersionUpdate;
-use crate::codec::encode_format;
-use crate::registry::bucket_of;
-use crate::replication::{Level, NewWrite, ReadDetail, RowKey, TableId, Version};
-use crate::types::{Key, UploadId};
+use crate::service::ReplicationParams;
+use crate::versions::VersionUpdate;
+use quorate_base::codec::encode_format;
+use quorate_base::env::log;
+use quorate_base::types::{Key, UploadId};
+use quorate_blob::ObjectName;
+use quorate_cluster::tables::{Level, NewWrite, ReadDetail, RowKey, TableId, Version};
+use quorate_registry::bucket_of;
 
 use super::handle::GarbageCollector;
 
@@ -55,7 +56,7 @@ impl GarbageCollector {
             return Ok(());
         };
         Box::pin(self.catalog.uploads().continue_completion(&bucket, &key, upload, None)).await?;
-        tracing::info!(%upload, %key, "finished an interrupted multipart completion");
+        log::info!(%upload, %key, "finished an interrupted multipart completion");
         Ok(())
     }
 

@@ -33,22 +33,22 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use crate::blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_row};
-use crate::catalog::error::CatalogError;
-use crate::catalog::objects::load_manifest;
-use crate::catalog::pack::NOTES_PREFIX;
-use crate::catalog::rows::VersionName;
-use crate::catalog::service::ReplicationParams;
-use crate::causality::HybridTime;
-use crate::codec::{decode_format, encode_format};
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{Monotonic, NextStep, Step, Worker, metrics, probe};
-use crate::membership::Liveness;
-use crate::registry::settings::lifecycle::DAY;
-use crate::replication::{Level, ReadDetail, ReplicaPlan, ReplicationError, RowKey};
-use crate::ring::{Partition, Reassignment};
-use crate::store::{Batch, Family, KeyRange, RowUpdate, Visit};
-use crate::types::ExtentId;
+use crate::error::CatalogError;
+use crate::objects::load_manifest;
+use crate::pack::NOTES_PREFIX;
+use crate::rows::VersionName;
+use crate::service::ReplicationParams;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::{decode_format, encode_format};
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics, probe};
+use quorate_base::ring::{Partition, Reassignment};
+use quorate_base::types::ExtentId;
+use quorate_blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_row};
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::{Level, ReadDetail, ReplicaPlan, ReplicationError, RowKey};
+use quorate_registry::settings::lifecycle::DAY;
+use quorate_store::{Batch, Family, KeyRange, RowUpdate, Visit};
 
 use super::handle::GarbageCollector;
 use super::queue::{ExtentRole, GcEntry, GcEntryKey, GcEntryKind, Referrers, upload_id};
@@ -171,14 +171,14 @@ pub(super) struct DueEntries {
 
 /// An extent that is freed if it turns out to be unreferenced.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::catalog) struct Candidate {
-    pub(in crate::catalog) extent: ExtentRef,
-    pub(in crate::catalog) role: ExtentRole,
+pub(crate) struct Candidate {
+    pub(crate) extent: ExtentRef,
+    pub(crate) role: ExtentRole,
 }
 
 impl GarbageCollector {
     /// Returns the worker that frees unreferenced extents.
-    pub(in crate::catalog) fn collector_worker(&self, settings: GcSettings) -> Worker {
+    pub(crate) fn collector_worker(&self, settings: GcSettings) -> Worker {
         let step: Step<(Self, CollectorState)> =
             |(gc, state)| gc.collect_next(state).map(Some).boxed();
         let state = CollectorState {
@@ -199,7 +199,7 @@ impl GarbageCollector {
             collected = self.collect_once(delays).await.map(|time| state.scan_time = time);
         }
         if let Err(error) = &collected {
-            tracing::warn!(%error, "garbage collection pass failed");
+            log::warn!(%error, "garbage collection pass failed");
         }
         let settings = state.settings;
         let is_low_on_space = self.was_low_on_space(&mut state.low_space_at).await;
@@ -271,7 +271,7 @@ impl GarbageCollector {
     /// that fail remain in the queue.
     async fn process_key_throttled(&self, due: DueEntries, pause_max: Duration) {
         if let Err(error) = Box::pin(self.process_key(&due)).await {
-            tracing::debug!(%error, "garbage collection of a key failed and will be retried");
+            log::debug!(%error, "garbage collection of a key failed and will be retried");
         }
         let pause = u64::from(self.catalog.coordinator.replica().pause_millis());
         self.catalog
@@ -295,7 +295,7 @@ impl GarbageCollector {
             let range = KeyRange { start, end: Some(NOTES_PREFIX.to_vec()) };
             meta.scan(Family::Unrefs, &range, &mut |key, value| {
                 let Some(name) = GcEntryKey::parse(key) else {
-                    tracing::error!("skipped a garbage collection entry with an invalid key");
+                    log::error!("skipped a garbage collection entry with an invalid key");
                     return Visit::Next;
                 };
                 let is_next_key = rows.last().is_none_or(|(last, _)| last.object != name.object);
@@ -324,7 +324,7 @@ impl GarbageCollector {
         let (mut due, mut manifests) = (Vec::<DueEntries>::new(), QueuedManifests::default());
         for (name, value) in rows {
             let Ok(row) = decode_format::<GcEntry>(&value) else {
-                tracing::error!("skipped a corrupt garbage collection entry");
+                log::error!("skipped a corrupt garbage collection entry");
                 continue;
             };
             manifests.record(&name, &row);
@@ -521,7 +521,7 @@ impl GarbageCollector {
         probe::sometimes("an extent is freed");
         probe::crash_point("extent freed, queue entry not removed");
         FREED_BYTES.inc_by(candidate.extent.length);
-        tracing::debug!(extent = %candidate.extent.id, "freed an unreferenced extent");
+        log::debug!(extent = %candidate.extent.id, "freed an unreferenced extent");
         Ok(())
     }
 
@@ -563,10 +563,7 @@ impl GarbageCollector {
     }
 
     /// Returns the partition that stores an object's rows.
-    pub(in crate::catalog) fn partition_of(
-        &self,
-        object: &ObjectName,
-    ) -> Result<Partition, CatalogError> {
+    pub(crate) fn partition_of(&self, object: &ObjectName) -> Result<Partition, CatalogError> {
         Ok(self.catalog.coordinator.layout()?.partition_of_key(&object.routing, &object.sort))
     }
 }

@@ -1,6 +1,6 @@
 //! The entry point to garbage collection.
 
-use crate::catalog::service::Catalog;
+use crate::service::Catalog;
 
 /// The garbage collector, which provides the workers that free unreferenced data and apply
 /// lifecycle rules. It holds its own clone of the catalog, because the workers outlive the caller.

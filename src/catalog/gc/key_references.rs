@@ -5,22 +5,20 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::blob::{ExtentRef, ObjectName};
-use crate::catalog::error::CatalogError;
-use crate::catalog::row_keys::{object_row_of, uploads_of_key};
-use crate::catalog::rows::{
-    BodyLocation, ObjectRow, UploadRow, VersionName, VersionRow, version_row_of,
-};
-use crate::catalog::service::ReplicationParams;
-use crate::catalog::versions::VersionCursor;
-use crate::causality::HybridTime;
-use crate::codec::decode_format;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::registry::bucket_of;
-use crate::replication::{
+use crate::error::CatalogError;
+use crate::row_keys::{object_row_of, uploads_of_key};
+use crate::rows::{BodyLocation, ObjectRow, UploadRow, VersionName, VersionRow, version_row_of};
+use crate::service::ReplicationParams;
+use crate::versions::VersionCursor;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::decode_format;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::types::ExtentId;
+use quorate_blob::{ExtentRef, ObjectName};
+use quorate_cluster::tables::{
     HeldBy, Level, ReadDetail, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
-use crate::types::ExtentId;
+use quorate_registry::bucket_of;
 
 use super::handle::GarbageCollector;
 use super::queue::{Referrers, body_of_upload_row, extents_of_body};

@@ -12,13 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 
-use crate::catalog::messages::{CatalogReply, CatalogRequest, ReferenceQuery};
-use crate::catalog::row_keys::object_row_of;
-use crate::catalog::rows::ObjectRow;
-use crate::codec::decode_format;
-use crate::registry::call_peer;
-use crate::replication::{Level, ReplicaPlan};
-use crate::types::{ExtentId, NodeId};
+use crate::messages::{CatalogReply, CatalogRequest, ReferenceQuery};
+use crate::row_keys::object_row_of;
+use crate::rows::ObjectRow;
+use quorate_base::codec::decode_format;
+use quorate_base::types::{ExtentId, NodeId};
+use quorate_cluster::tables::{Level, ReplicaPlan};
+use quorate_registry::call_peer;
 
 use super::handle::GarbageCollector;
 use super::queue::extents_of_object;
@@ -63,10 +63,7 @@ impl GarbageCollector {
     }
 
     /// Returns the queried extents that this node's replicas of the object records reference.
-    pub(in crate::catalog) async fn local_references(
-        &self,
-        queries: Vec<ReferenceQuery>,
-    ) -> Vec<ExtentId> {
+    pub(crate) async fn local_references(&self, queries: Vec<ReferenceQuery>) -> Vec<ExtentId> {
         let mut confirmed = Vec::new();
         for ReferenceQuery { object, n, extents } in queries.into_iter().take(QUERIES_MAX) {
             let stored = self.catalog.coordinator.own_copy(&object_row_of(&object), n).await;

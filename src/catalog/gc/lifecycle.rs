@@ -2,7 +2,7 @@
 //! noncurrent versions, aborts incomplete uploads, and moves objects to other storage classes
 //! ([`transitions`](super::transitions)).
 //!
-//! The first live replica of each [segment](crate::catalog::segments) scans its versions and
+//! The first live replica of each [segment](crate::scan_ranges) scans its versions and
 //! uploads. Every action uses the same code path as a client request.
 //!
 //! The *rank* of a version is its [`VersionPosition`]: current, noncurrent, or a delete marker with
@@ -34,21 +34,21 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::locks::Bypass;
-use crate::catalog::segments::segments_of;
-use crate::catalog::uploads::ListUploads;
-use crate::catalog::versions::{ListVersions, ListedVersion, VersionEntry};
-use crate::catalog::write_context::WriteContext;
-use crate::env::{NextStep, Step, UnixMillis, Worker, metrics, probe};
-use crate::registry::BucketRecord;
-use crate::registry::settings::lifecycle::{
+use crate::error::CatalogError;
+use crate::locks::Bypass;
+use crate::scan_ranges::segments_of;
+use crate::uploads::ListUploads;
+use crate::versions::{ListVersions, ListedVersion, VersionEntry};
+use crate::write_context::WriteContext;
+use quorate_base::env::{NextStep, Step, UnixMillis, Worker, log, metrics, probe};
+use quorate_base::ring::ShardSegment;
+use quorate_base::types::{BucketId, Key};
+use quorate_cluster::tables::{Level, Outcome};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::lifecycle::{
     LifecycleSubject, VersionPosition, common_prefix, is_expired, is_upload_expired,
 };
-use crate::registry::settings::{ChangeSource, Purpose, SiteAccess};
-use crate::replication::{Level, Outcome};
-use crate::ring::ShardSegment;
-use crate::types::{BucketId, Key};
+use quorate_registry::settings::{ChangeSource, Purpose, SiteAccess};
 
 use super::handle::GarbageCollector;
 
@@ -139,14 +139,14 @@ fn is_due_to_expire(
 pub(super) fn log_failures(bucket: &BucketRecord, failures: &[CatalogError]) {
     if let Some(error) = failures.first() {
         let (bucket, failures) = (&bucket.name, failures.len());
-        tracing::warn!(%bucket, failures, %error, "lifecycle actions failed and will be retried in the next scan");
+        log::warn!(%bucket, failures, %error, "lifecycle actions failed and will be retried in the next scan");
     }
 }
 
 impl GarbageCollector {
     /// Returns the worker that applies lifecycle rules. `day` is the length of a day in those
     /// rules.
-    pub(in crate::catalog) fn lifecycle_worker(&self, day: Duration) -> Worker {
+    pub(crate) fn lifecycle_worker(&self, day: Duration) -> Worker {
         let step: Step<(Self, Duration)> = |(gc, day)| {
             async move {
                 gc.scan_all_buckets(*day).await;
@@ -162,7 +162,7 @@ impl GarbageCollector {
     async fn scan_all_buckets(&self, day: Duration) {
         for bucket in self.catalog.registry.buckets() {
             if let Err(error) = self.scan_bucket(bucket.id, day).await {
-                tracing::warn!(bucket = %bucket.name, %error, "lifecycle scan of a bucket failed and will be retried");
+                log::warn!(bucket = %bucket.name, %error, "lifecycle scan of a bucket failed and will be retried");
             }
         }
     }
@@ -179,7 +179,7 @@ impl GarbageCollector {
             let expired = self.expire_versions(&bucket, &segment, day).await;
             let aborted = self.abort_incomplete_uploads(bucket.id, &segment, day).await;
             for error in [expired, aborted].into_iter().filter_map(Result::err) {
-                tracing::warn!(bucket = %bucket.name, %error, "lifecycle scan of an index shard failed and will be retried");
+                log::warn!(bucket = %bucket.name, %error, "lifecycle scan of an index shard failed and will be retried");
             }
         }
         Ok(())
@@ -341,7 +341,7 @@ impl GarbageCollector {
                     // The outcome may remain unknown permanently, so do not warn about it in every
                     // scan.
                     Err(error @ CatalogError::Unavailable { outcome: Outcome::Unknown, .. }) => {
-                        tracing::debug!(upload = %upload.upload, %error, "abort of an expired upload ended with an unknown outcome");
+                        log::debug!(upload = %upload.upload, %error, "abort of an expired upload ended with an unknown outcome");
                     }
                     Err(error) => failures.push(error),
                 }

@@ -35,22 +35,22 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 
-use crate::blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_of};
-use crate::catalog::error::CatalogError;
-use crate::catalog::messages::{CatalogReply, CatalogRequest, ReferenceQuery};
-use crate::catalog::objects::load_manifest;
-use crate::catalog::pack::{PackNote, PackRef};
-use crate::catalog::service::ReplicationParams;
-use crate::catalog::versions::minus_clock_skew;
-use crate::causality::HybridTime;
-use crate::codec::{Format, decode_format, encode_format};
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{NextStep, Step, Worker, metrics, probe};
-use crate::registry::{bucket_of, call_peer};
-use crate::replication::{Level, ReadDetail, ReplicaPlan, ReplicationError, RowKey, TableId};
-use crate::ring::{Layout, Partition};
-use crate::store::{Batch, Family, KeyRange, Visit};
-use crate::types::ExtentId;
+use crate::error::CatalogError;
+use crate::messages::{CatalogReply, CatalogRequest, ReferenceQuery};
+use crate::objects::load_manifest;
+use crate::pack::{PackNote, PackRef};
+use crate::service::ReplicationParams;
+use crate::versions::minus_clock_skew;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::{Format, decode_format, encode_format};
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::ExtentId;
+use quorate_blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_of};
+use quorate_cluster::tables::{Level, ReadDetail, ReplicaPlan, ReplicationError, RowKey, TableId};
+use quorate_registry::{bucket_of, call_peer};
+use quorate_store::{Batch, Family, KeyRange, Visit};
 
 use super::collector::Candidate;
 use super::handle::GarbageCollector;
@@ -118,13 +118,13 @@ pub(super) struct OrphanCandidate {
 impl GarbageCollector {
     /// Returns the worker that scans for orphans. The interval is `grace`, clamped to between 5
     /// seconds and 10 minutes.
-    pub(in crate::catalog) fn orphan_worker(&self, grace: Duration) -> Worker {
+    pub(crate) fn orphan_worker(&self, grace: Duration) -> Worker {
         let min_interval = grace.clamp(INTERVAL_MIN, INTERVAL_MAX);
         let step: Step<(Self, Duration, Duration)> = |(gc, min_interval, read_time)| {
             async move {
                 let result = gc.scan_for_orphans().await.map(|time| *read_time = time);
                 if let Err(error) = &result {
-                    tracing::debug!(%error, "orphan scan failed");
+                    log::debug!(%error, "orphan scan failed");
                 }
                 let pause = (*min_interval).max(*read_time * (SCAN_TIME_DIVISOR - 1));
                 Some(NextStep::after(pause).telling(&result))
@@ -147,7 +147,7 @@ impl GarbageCollector {
             for (object, suspects) in suspects {
                 probe::sometimes("a possible orphan is checked against a quorum");
                 if let Err(error) = self.queue_orphans(&object, suspects).await {
-                    tracing::debug!(%error, "reference check of a possible orphan failed and will be retried");
+                    log::debug!(%error, "reference check of a possible orphan failed and will be retried");
                     pass.failed_partitions.insert(self.partition_of(&object)?);
                 }
                 self.throttle(KEY_PAUSE).await;

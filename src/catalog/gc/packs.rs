@@ -1,5 +1,5 @@
 //! The pack collector, a background worker that frees unreferenced packs and repacks sparse ones.
-//! Each step reviews at most one pack. The [packing module](crate::catalog::pack) lists the
+//! Each step reviews at most one pack. The [packing module](crate::pack) lists the
 //! invariants and failure cases.
 
 use std::sync::Arc;
@@ -8,24 +8,24 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 
-use crate::blob::{ExtentRow, ExtentState, ObjectName, extent_row};
-use crate::catalog::error::CatalogError;
-use crate::catalog::pack::{
+use crate::error::CatalogError;
+use crate::pack::{
     DEAD_BYTES, NOTES_PREFIX, NoteState, PACKING_FAILURES, PACKS_FREED, PACKS_REPACKED, PackIndex,
     PackMember, PackNote, PackNotes, PackRef, ReviewDelays, member_partitions,
 };
-use crate::catalog::pack_state::PackSettings;
-use crate::catalog::row_keys::object_row_of;
-use crate::catalog::service::ReplicationParams;
-use crate::causality::HybridTime;
-use crate::codec::decode_format;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{Monotonic, NextStep, Step, Worker, probe};
-use crate::registry::{BucketRecord, bucket_of};
-use crate::replication::{Level, ReadDetail, Repair, ReplicationError};
-use crate::ring::Reassignment;
-use crate::store::{Batch, Family, KeyRange, Visit};
-use crate::types::ExtentId;
+use crate::pack_state::PackSettings;
+use crate::row_keys::object_row_of;
+use crate::service::ReplicationParams;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::decode_format;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, probe};
+use quorate_base::ring::Reassignment;
+use quorate_base::types::ExtentId;
+use quorate_blob::{ExtentRow, ExtentState, ObjectName, extent_row};
+use quorate_cluster::tables::{Level, ReadDetail, Repair, ReplicationError};
+use quorate_registry::{BucketRecord, bucket_of};
+use quorate_store::{Batch, Family, KeyRange, Visit};
 
 use super::collector::{Candidate, GcSettings};
 use super::handle::GarbageCollector;
@@ -61,7 +61,7 @@ struct PackCollector {
 
 impl GarbageCollector {
     /// Returns the worker that frees and repacks packs.
-    pub(in crate::catalog) fn pack_collector(
+    pub(crate) fn pack_collector(
         &self,
         (collection, settings): (GcSettings, PackSettings),
         repair: &Arc<Repair>,
@@ -95,7 +95,7 @@ impl GarbageCollector {
             let (mut packs, mut next, mut count) = (Vec::<PackNotes>::new(), None, 0);
             meta.scan(Family::Unrefs, &range, &mut |key, value| {
                 let Ok(note) = decode_format::<PackNote>(value) else {
-                    tracing::error!("skipped a corrupt pack note");
+                    log::error!("skipped a corrupt pack note");
                     return Visit::Next;
                 };
                 match packs.last_mut() {
@@ -259,7 +259,7 @@ impl PackCollector {
         let from = std::mem::replace(&mut self.from, NOTES_PREFIX.to_vec());
         let result = Box::pin(self.process_page(from)).await;
         if let Err(error) = &result {
-            tracing::debug!(%error, "the review of a pack failed and will be retried");
+            log::debug!(%error, "the review of a pack failed and will be retried");
             PACKING_FAILURES.inc();
         }
         if self.from != NOTES_PREFIX {

@@ -24,25 +24,25 @@ use std::collections::BTreeMap;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use crate::blob::{ExtentRef, ObjectName};
-use crate::catalog::pack::PackNote;
-use crate::catalog::row_keys::parse_upload_or_part_key;
-use crate::catalog::rows::{
+use crate::pack::PackNote;
+use crate::row_keys::parse_upload_or_part_key;
+use crate::rows::{
     BodyLocation, ObjectRow, UploadKind, UploadRow, UploadState, VersionName, VersionRow,
     VersionState, parse_version_key,
 };
-use crate::catalog::versions::earliest_version_time;
-use crate::causality::HybridTime;
-use crate::codec::{Format, decode_format, encode_format};
-use crate::env::mutation::{Mutation, is_planted};
-use crate::replication::{Change, ReplicationError, TableId};
-use crate::ring::Partition;
-use crate::store::{Batch, Family};
-use crate::types::{Code, ExtentId, UploadId};
+use crate::versions::earliest_version_time;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::{Format, decode_format, encode_format};
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::ring::Partition;
+use quorate_base::types::{Code, ExtentId, UploadId};
+use quorate_blob::{ExtentRef, ObjectName};
+use quorate_cluster::tables::{Change, ReplicationError, TableId};
+use quorate_store::{Batch, Family};
 
 /// The role of an extent in the body that references it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(in crate::catalog) enum ExtentRole {
+pub(crate) enum ExtentRole {
     /// A piece of the body, placed by its own ID.
     #[serde(rename = "o")]
     Standalone,
@@ -59,18 +59,18 @@ pub(in crate::catalog) enum ExtentRole {
 
 /// The properties of a referenced extent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::catalog) struct ReferencedExtent {
-    pub(in crate::catalog) length: u64,
-    pub(in crate::catalog) code: Option<Code>,
-    pub(in crate::catalog) role: ExtentRole,
+pub(crate) struct ReferencedExtent {
+    pub(crate) length: u64,
+    pub(crate) code: Option<Code>,
+    pub(crate) role: ExtentRole,
 }
 
 /// Referenced extents by ID.
-pub(in crate::catalog) type ReferencedExtents = BTreeMap<ExtentId, ReferencedExtent>;
+pub(crate) type ReferencedExtents = BTreeMap<ExtentId, ReferencedExtent>;
 
 /// The object versions that may reference an extent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(in crate::catalog) enum Referrers {
+pub(crate) enum Referrers {
     /// Only this version.
     #[serde(rename = "v")]
     One(VersionName),
@@ -81,7 +81,7 @@ pub(in crate::catalog) enum Referrers {
 
 /// The kind of a queue entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::catalog) enum GcEntryKind {
+pub(crate) enum GcEntryKind {
     /// A row dropped its reference to an extent.
     #[serde(rename = "x")]
     Extent {
@@ -111,19 +111,19 @@ pub(in crate::catalog) enum GcEntryKind {
 
 /// A queue entry, stored in [`Family::Unrefs`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::catalog) struct GcEntry {
+pub(crate) struct GcEntry {
     /// The kind of the entry.
     #[serde(rename = "w")]
-    pub(in crate::catalog) kind: GcEntryKind,
+    pub(crate) kind: GcEntryKind,
     /// The replication factor of the row that held the reference.
     #[serde(rename = "n")]
-    pub(in crate::catalog) n: u8,
+    pub(crate) n: u8,
     /// The time at which the entry was queued.
     #[serde(rename = "s")]
-    pub(in crate::catalog) since: HybridTime,
+    pub(crate) since: HybridTime,
     /// The versions that may reference the extent. `None` means any version.
     #[serde(rename = "v", default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::catalog) referrers: Option<Referrers>,
+    pub(crate) referrers: Option<Referrers>,
 }
 
 impl Format for GcEntry {
@@ -133,17 +133,17 @@ impl Format for GcEntry {
 
 /// The key of a [`GcEntry`]. The entries of one object are adjacent.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::catalog) struct GcEntryKey {
-    pub(in crate::catalog) partition: Partition,
-    pub(in crate::catalog) object: ObjectName,
+pub(crate) struct GcEntryKey {
+    pub(crate) partition: Partition,
+    pub(crate) object: ObjectName,
     /// The ID of the extent, upload or version.
-    pub(in crate::catalog) id: [u8; 16],
+    pub(crate) id: [u8; 16],
 }
 
 impl GcEntryKey {
     /// Encodes the key: the partition, the length-prefixed routing key, the length-prefixed object
     /// key, and the ID.
-    pub(in crate::catalog) fn key(&self) -> Bytes {
+    pub(crate) fn key(&self) -> Bytes {
         let ObjectName { routing, sort } = &self.object;
         let mut key = BytesMut::with_capacity(24 + routing.len() + sort.len());
         key.put_u32(self.partition.home().as_u32());
@@ -155,7 +155,7 @@ impl GcEntryKey {
         key.freeze()
     }
 
-    pub(in crate::catalog) fn parse(key: &[u8]) -> Option<Self> {
+    pub(crate) fn parse(key: &[u8]) -> Option<Self> {
         let (partition, rest) = key.split_first_chunk::<4>()?;
         let (length, rest) = rest.split_first_chunk::<2>()?;
         let (routing, rest) = rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
@@ -189,7 +189,7 @@ pub(super) fn extents_of_body(body: &BodyLocation) -> ReferencedExtents {
 }
 
 /// Returns the extents that an object record references.
-pub(in crate::catalog) fn extents_of_object(row: &ObjectRow) -> ReferencedExtents {
+pub(crate) fn extents_of_object(row: &ObjectRow) -> ReferencedExtents {
     row.object.as_ref().map(|object| extents_of_body(&object.body)).unwrap_or_default()
 }
 
@@ -206,19 +206,19 @@ pub(super) fn body_of_upload_row(row: &UploadRow) -> Option<&BodyLocation> {
 }
 
 /// Returns the extents that a version row references.
-pub(in crate::catalog) fn extents_of_version(row: &VersionRow) -> ReferencedExtents {
+pub(crate) fn extents_of_version(row: &VersionRow) -> ReferencedExtents {
     let object = row.stored.as_ref().and_then(|version| version.object.as_ref());
     object.map(|object| extents_of_body(&object.body)).unwrap_or_default()
 }
 
 /// Returns the extents that a row of the uploads table references.
-pub(in crate::catalog) fn extents_of_upload(row: &UploadRow) -> ReferencedExtents {
+pub(crate) fn extents_of_upload(row: &UploadRow) -> ReferencedExtents {
     body_of_upload_row(row).map(extents_of_body).unwrap_or_default()
 }
 
 /// Returns the extents that the previous or the incoming record references, but the merged record
 /// does not.
-pub(in crate::catalog) fn dropped_references(
+pub(crate) fn dropped_references(
     before: ReferencedExtents,
     incoming: ReferencedExtents,
     after: &ReferencedExtents,
@@ -273,7 +273,7 @@ fn is_closed(row: &UploadRow) -> bool {
 ///
 /// # Errors
 /// Returns an error if a record cannot be decoded.
-pub(in crate::catalog) fn queue_garbage(
+pub(crate) fn queue_garbage(
     change: &Change<'_>,
     now: HybridTime,
     batch: &mut Batch,
@@ -376,7 +376,7 @@ fn corrupt_error(error: &dyn std::fmt::Display) -> ReplicationError {
 }
 
 /// Converts the ID in a [`GcEntryKey`] to an upload ID.
-pub(in crate::catalog) fn upload_id(id: [u8; 16]) -> UploadId {
+pub(crate) fn upload_id(id: [u8; 16]) -> UploadId {
     UploadId::from_bytes(id)
 }
 

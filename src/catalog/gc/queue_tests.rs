@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use crate::blob::{ExtentRef, ObjectName};
-use crate::catalog::gc::key_references::KeyReferences;
-use crate::catalog::locks::ObjectLock;
-use crate::catalog::records::NewObject;
-use crate::catalog::records::ObjectSettings;
-use crate::catalog::rows::{
+use crate::gc::key_references::KeyReferences;
+use crate::locks::ObjectLock;
+use crate::records::NewObject;
+use crate::records::ObjectSettings;
+use crate::rows::{
     BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionId,
     VersionState,
 };
-use crate::causality::HybridTime;
-use crate::env::UnixMillis;
-use crate::replication::Version;
-use crate::ring::Partition;
-use crate::types::{BucketId, ExtentId};
+use quorate_base::causality::HybridTime;
+use quorate_base::env::UnixMillis;
+use quorate_base::ring::Partition;
+use quorate_base::types::{BucketId, ExtentId};
+use quorate_blob::{ExtentRef, ObjectName};
+use quorate_cluster::tables::Version;
 
 use super::{
     ExtentRole, GcEntryKey, ReferencedExtent, ReferencedExtents, dropped_references,
@@ -59,7 +59,7 @@ fn stored_object(body: BodyLocation) -> Box<StoredObject> {
         settings: ObjectSettings::default(),
         data_write: None,
         stamps: None,
-        class: crate::registry::settings::StorageClass::Standard,
+        class: quorate_registry::settings::StorageClass::Standard,
         encryption: None,
     })
 }

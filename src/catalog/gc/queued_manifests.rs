@@ -7,11 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::blob::{ExtentRef, ObjectName};
-use crate::catalog::error::CatalogError;
-use crate::catalog::objects::load_manifest;
-use crate::causality::HybridTime;
-use crate::types::ExtentId;
+use crate::error::CatalogError;
+use crate::objects::load_manifest;
+use quorate_base::causality::HybridTime;
+use quorate_base::types::ExtentId;
+use quorate_blob::{ExtentRef, ObjectName};
 
 use super::collector::{Candidate, DueEntries};
 use super::handle::GarbageCollector;

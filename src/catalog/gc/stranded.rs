@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use crate::blob::{ObjectName, Reference, StrandedExtent};
-use crate::catalog::error::CatalogError;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{Monotonic, NextStep, Step, Worker, probe};
+use crate::error::CatalogError;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, probe};
+use quorate_blob::{ObjectName, Reference, StrandedExtent};
 
 use super::collector::Candidate;
 use super::handle::GarbageCollector;
@@ -59,7 +59,7 @@ impl GarbageCollector {
         let mut result = Ok(());
         for (object, extents) in by_object {
             if let Err(error) = self.check_object(&object, &extents).await {
-                tracing::debug!(%error, "reference check of stranded extents failed");
+                log::debug!(%error, "reference check of stranded extents failed");
                 result = Err(error);
             }
             self.throttle(Duration::ZERO).await;

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::versions::ListedVersion;
-use crate::env::UnixMillis;
-use crate::registry::BucketRecord;
-use crate::registry::settings::StorageClass;
-use crate::registry::settings::lifecycle::{VersionPosition, class_due};
+use crate::error::CatalogError;
+use crate::versions::ListedVersion;
+use quorate_base::env::UnixMillis;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::StorageClass;
+use quorate_registry::settings::lifecycle::{VersionPosition, class_due};
 
 use super::handle::GarbageCollector;
 use super::lifecycle::{FAILURES_MAX, LIFECYCLE_ACTIONS, lifecycle_subject, log_failures};

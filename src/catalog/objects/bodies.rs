@@ -5,21 +5,21 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::blob::{BlobWriteParams, BlobWriter, ExtentRef};
-use crate::catalog::body::{BodySource, VerifiedBody, is_small_body};
-use crate::catalog::checksum::Checksum;
-use crate::catalog::encoding_policy::manifest_code;
-use crate::catalog::encryption::{BodyKey, Encryption};
-use crate::catalog::error::CatalogError;
-use crate::catalog::row_keys::{object_name, object_row};
-use crate::catalog::rows::BodyLocation;
-use crate::catalog::service::Catalog;
-use crate::causality::HybridTime;
-use crate::codec::{Crc32c, encode_message};
-use crate::registry::BucketRecord;
-use crate::registry::settings::StorageClass;
-use crate::ring::Layout;
-use crate::types::Key;
+use crate::body::{BodySource, VerifiedBody, is_small_body};
+use crate::checksum::Checksum;
+use crate::encoding_policy::manifest_code;
+use crate::encryption::{BodyKey, Encryption};
+use crate::error::CatalogError;
+use crate::row_keys::{object_name, object_row};
+use crate::rows::BodyLocation;
+use crate::service::Catalog;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::{Crc32c, encode_message};
+use quorate_base::ring::Layout;
+use quorate_base::types::Key;
+use quorate_blob::{BlobWriteParams, BlobWriter, ExtentRef};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::StorageClass;
 
 use super::get::load_manifest;
 
@@ -32,20 +32,20 @@ const EXTENTS_IN_RECORD_MAX: usize = 64;
 const WIDE_INLINE_BYTES_MAX: usize = 4 << 10;
 
 /// A stored body that no record references yet.
-pub(in crate::catalog) struct StoredBody {
-    pub(in crate::catalog) body_location: BodyLocation,
-    pub(in crate::catalog) inline: Bytes,
+pub(crate) struct StoredBody {
+    pub(crate) body_location: BodyLocation,
+    pub(crate) inline: Bytes,
     /// The plaintext size in bytes, which may differ from the stored size.
-    pub(in crate::catalog) size: u64,
-    pub(in crate::catalog) etag: String,
-    pub(in crate::catalog) checksums: Vec<Checksum>,
+    pub(crate) size: u64,
+    pub(crate) etag: String,
+    pub(crate) checksums: Vec<Checksum>,
     /// The encryption metadata, or `None` for a plaintext body.
-    pub(in crate::catalog) encryption: Option<Box<Encryption>>,
+    pub(crate) encryption: Option<Box<Encryption>>,
 }
 
 /// The treatment of a body that fits in one message.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::catalog) enum SmallBodies {
+pub(crate) enum SmallBodies {
     /// The body is stored inline or as one extent, depending on its size.
     Store,
     /// The body is returned as inline data regardless of its size, and the caller stores it.
@@ -90,7 +90,7 @@ impl BodyCipher {
 }
 
 /// Returns the write parameters for new extents of the object `key`.
-pub(in crate::catalog) fn extent_write_params(
+pub(crate) fn extent_write_params(
     bucket: &BucketRecord,
     key: &Key,
     started_at: HybridTime,
@@ -110,7 +110,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns [`CatalogError::Class`] if the cluster has too few nodes for the class.
-    pub(in crate::catalog) fn extent_write_params_for_class(
+    pub(crate) fn extent_write_params_for_class(
         &self,
         class: StorageClass,
         bucket: &BucketRecord,
@@ -131,7 +131,7 @@ impl Catalog {
     }
 
     /// Reads a body to its end and stores it inline or as extents, depending on its size.
-    pub(in crate::catalog) async fn store_body(
+    pub(crate) async fn store_body(
         &self,
         params: BlobWriteParams,
         body: &mut dyn BodySource,
@@ -182,7 +182,7 @@ impl Catalog {
     }
 
     /// Stores the body of a part. A short part is erasure-coded like the rest of its object.
-    pub(in crate::catalog) async fn stream_part(
+    pub(crate) async fn stream_part(
         &self,
         params: BlobWriteParams,
         body: &mut dyn BodySource,
@@ -246,7 +246,7 @@ impl Catalog {
     }
 
     /// Returns a body that lists `extents` directly, or stores a manifest if there are too many.
-    pub(in crate::catalog) async fn body_location(
+    pub(crate) async fn body_location(
         &self,
         params: BlobWriteParams,
         extents: Vec<ExtentRef>,
@@ -264,7 +264,7 @@ impl Catalog {
 
     /// Returns the extents of a body, loading its manifest if it has one. The extent of a packed
     /// body is the whole pack.
-    pub(in crate::catalog) async fn extents_of(
+    pub(crate) async fn extents_of(
         &self,
         bucket: &BucketRecord,
         location: &BodyLocation,

@@ -3,36 +3,36 @@
 //!
 //! # Invariant
 //! A swap never overrides a client's write. It uses Paxos in strong buckets, and a
-//! [revision](crate::replication::QuorumCoordinator::revise) elsewhere.
+//! [revision](quorate_cluster::tables::QuorumCoordinator::revise) elsewhere.
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::row_keys::object_row;
-use crate::catalog::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
-use crate::catalog::service::{Catalog, ReplicationParams};
-use crate::causality::HybridTime;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::registry::BucketRecord;
-use crate::replication::{Level, ReadDetail, Record, RowKey};
-use crate::types::Key;
+use crate::error::CatalogError;
+use crate::row_keys::object_row;
+use crate::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
+use crate::service::{Catalog, ReplicationParams};
+use quorate_base::causality::HybridTime;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::types::Key;
+use quorate_cluster::tables::{Level, ReadDetail, Record, RowKey};
+use quorate_registry::BucketRecord;
 
 use super::transition::VersionTarget;
 
 /// The replacement of a body by a copy.
-pub(in crate::catalog) struct BodySwap {
+pub(crate) struct BodySwap {
     /// The body that was copied.
-    pub(in crate::catalog) before: BodyLocation,
-    pub(in crate::catalog) after: BodyLocation,
+    pub(crate) before: BodyLocation,
+    pub(crate) after: BodyLocation,
     /// The time taken before the first byte of the copy was stored. Replicas reject the swap once
     /// the copy may have been garbage collected.
-    pub(in crate::catalog) started_at: HybridTime,
+    pub(crate) started_at: HybridTime,
     /// The consistency level at which a last-write-wins record is read.
-    pub(in crate::catalog) level: Level,
+    pub(crate) level: Level,
 }
 
 impl Catalog {
     /// Applies `swap` to an object version. Returns `false` if the version was deleted or
     /// references a different body.
-    pub(in crate::catalog) async fn swap_object_body(
+    pub(crate) async fn swap_object_body(
         &self,
         bucket: &BucketRecord,
         (key, id): (&Key, VersionId),
@@ -63,7 +63,7 @@ impl Catalog {
 
     /// Applies `swap` to a last-write-wins record. Returns `false` if the record references a
     /// different body or none.
-    pub(in crate::catalog) async fn revise_body<R: Record>(
+    pub(crate) async fn revise_body<R: Record>(
         &self,
         bucket: &BucketRecord,
         row: &RowKey,

@@ -8,15 +8,15 @@
 
 use std::sync::Arc;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::object_record::{PutReceipt, UpdateRecordFn};
-use crate::catalog::row_keys::object_row;
-use crate::catalog::service::{Catalog, ReplicationParams};
-use crate::causality::HybridTime;
-use crate::env::probe;
-use crate::registry::BucketRecord;
-use crate::replication::{Level, ReadDetail};
-use crate::types::Key;
+use crate::error::CatalogError;
+use crate::object_record::{PutReceipt, UpdateRecordFn};
+use crate::row_keys::object_row;
+use crate::service::{Catalog, ReplicationParams};
+use quorate_base::causality::HybridTime;
+use quorate_base::env::probe;
+use quorate_base::types::Key;
+use quorate_cluster::tables::{Level, ReadDetail};
+use quorate_registry::BucketRecord;
 
 impl Catalog {
     /// Writes the result of `update` under a key. In a versioned bucket, the result becomes a new
@@ -24,7 +24,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns the error of `update`, or an error if too few replicas respond.
-    pub(in crate::catalog) async fn update_object(
+    pub(crate) async fn update_object(
         &self,
         bucket: &BucketRecord,
         key: &Key,

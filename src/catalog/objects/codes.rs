@@ -1,15 +1,16 @@
 //! Selection of the erasure code for a storage class, and registration of each code with the bucket
 //! before its first use.
 
-use crate::blob::{BlobWriteParams, ObjectName};
-use crate::catalog::classes::{ClassFault, RedundancyScheme};
-use crate::catalog::encoding_policy::{EncodingPolicy, default_code};
-use crate::catalog::error::CatalogError;
-use crate::catalog::service::Catalog;
-use crate::registry::settings::{SettingsChange, StorageClass};
-use crate::registry::{BucketRecord, bucket_of};
-use crate::ring::{FragmentPlacement, Layout};
-use crate::types::Code;
+use crate::classes::{ClassFault, RedundancyScheme};
+use crate::encoding_policy::{EncodingPolicy, default_code};
+use crate::error::CatalogError;
+use crate::service::Catalog;
+use quorate_base::env::log;
+use quorate_base::ring::{FragmentPlacement, Layout};
+use quorate_base::types::Code;
+use quorate_blob::{BlobWriteParams, ObjectName};
+use quorate_registry::settings::{SettingsChange, StorageClass};
+use quorate_registry::{BucketRecord, bucket_of};
 
 impl Catalog {
     /// Registers the erasure code of `params` with the bucket. If not all members can be notified,
@@ -19,7 +20,7 @@ impl Catalog {
         match self.register_code(&params.object, code).await {
             Ok(()) => params,
             Err(error) => {
-                tracing::info!(%code, %error, "failed to register an erasure code; fell back to replication for this body");
+                log::info!(%code, %error, "failed to register an erasure code; fell back to replication for this body");
                 BlobWriteParams { code: None, ..params }
             }
         }
@@ -27,7 +28,7 @@ impl Catalog {
 
     /// Records on all members that the object's bucket may use `code`. The rules for reassigning a
     /// partition's replicas depend on the codes in use.
-    pub(in crate::catalog) async fn register_code(
+    pub(crate) async fn register_code(
         &self,
         object: &ObjectName,
         code: Code,
@@ -84,7 +85,7 @@ impl Catalog {
 
     /// Checks the settings of `layout`'s members against a cluster that has `placement` and `nodes`
     /// storage nodes. Returns the misconfigurations.
-    pub(in crate::catalog) fn class_faults_in(
+    pub(crate) fn class_faults_in(
         &self,
         layout: &Layout,
         placement: &FragmentPlacement,
@@ -107,7 +108,7 @@ impl Catalog {
 
     /// Returns the encoding policy of `bucket` for `placement`, using the settings of `layout`'s
     /// members.
-    pub(in crate::catalog) fn encoding_policy(
+    pub(crate) fn encoding_policy(
         &self,
         layout: &Layout,
         placement: &FragmentPlacement,

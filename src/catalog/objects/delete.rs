@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::catalog::condition::WriteCondition;
-use crate::catalog::error::CatalogError;
-use crate::catalog::object_record::RecordUpdate;
-use crate::catalog::rows::{ObjectRow, VersionId};
-use crate::catalog::service::Catalog;
-use crate::catalog::versions::{DeletionRequest, DeletionResult};
-use crate::registry::BucketRecord;
-use crate::replication::{Level, ServiceLevel};
-use crate::types::Key;
+use crate::condition::WriteCondition;
+use crate::error::CatalogError;
+use crate::object_record::RecordUpdate;
+use crate::rows::{ObjectRow, VersionId};
+use crate::service::Catalog;
+use crate::versions::{DeletionRequest, DeletionResult};
+use quorate_base::types::Key;
+use quorate_cluster::tables::{Level, ServiceLevel};
+use quorate_registry::BucketRecord;
 
 /// Returns the result of a deletion that involves no version ID and no delete marker.
 const fn unversioned_result(served: ServiceLevel) -> DeletionResult {

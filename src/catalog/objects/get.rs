@@ -5,20 +5,20 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt, once, unfold};
 
-use crate::blob::{Blobs, ExtentRef};
-use crate::catalog::delivery_state::DeliveryState;
-use crate::catalog::encryption::Encryption;
-use crate::catalog::error::CatalogError;
-use crate::catalog::origin::OriginReader;
-use crate::catalog::records::ObjectRecord;
-use crate::catalog::rows::{BodyLocation, PackedBody, StoredObject, VersionId};
-use crate::catalog::service::Catalog;
-use crate::catalog::versions::FoundVersion;
-use crate::cipher::Decryptor;
-use crate::codec::decode_message;
-use crate::registry::{BucketRecord, routing_of};
-use crate::replication::{ReadDetail, ServiceLevel};
-use crate::types::Key;
+use crate::delivery_state::DeliveryState;
+use crate::encryption::Encryption;
+use crate::error::CatalogError;
+use crate::origin::OriginReader;
+use crate::records::ObjectRecord;
+use crate::rows::{BodyLocation, PackedBody, StoredObject, VersionId};
+use crate::service::Catalog;
+use crate::versions::FoundVersion;
+use quorate_base::cipher::Decryptor;
+use quorate_base::codec::decode_message;
+use quorate_base::types::Key;
+use quorate_blob::{Blobs, ExtentRef};
+use quorate_cluster::tables::{ReadDetail, ServiceLevel};
+use quorate_registry::{BucketRecord, routing_of};
 
 /// A stream of an object's bytes. Each piece has been verified against its checksum.
 pub type ByteStream = BoxStream<'static, Result<Bytes, CatalogError>>;
@@ -73,7 +73,7 @@ impl Catalog {
     }
 
     /// Returns a reader for the data of an object whose record has been read.
-    pub(in crate::catalog) fn reader_of(
+    pub(crate) fn reader_of(
         &self,
         bucket: &BucketRecord,
         head: ObjectRecord,
@@ -248,7 +248,7 @@ fn decrypted(decryptor: Decryptor, stored: ByteStream) -> ByteStream {
 }
 
 /// Reads a manifest, which lists the extents of a large body.
-pub(in crate::catalog) async fn load_manifest(
+pub(crate) async fn load_manifest(
     blobs: &Blobs,
     manifest: &[ExtentRef],
     n: usize,
@@ -263,6 +263,6 @@ pub(in crate::catalog) async fn load_manifest(
 }
 
 /// Decodes a manifest.
-pub(in crate::catalog) fn decode_manifest(bytes: &[u8]) -> Result<Vec<ExtentRef>, CatalogError> {
+pub(crate) fn decode_manifest(bytes: &[u8]) -> Result<Vec<ExtentRef>, CatalogError> {
     Ok(decode_message(bytes)?)
 }

@@ -5,15 +5,16 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 
-use crate::catalog::encryption::MasterKeyRef;
-use crate::catalog::error::CatalogError;
-use crate::catalog::lost_writes::LostWrite;
-use crate::catalog::row_keys::object_row;
-use crate::catalog::service::Catalog;
-use crate::causality::{Dot, Stamp, VersionVector};
-use crate::registry::BucketRecord;
-use crate::replication::ReplicaSet;
-use crate::types::{Key, NodeId};
+use crate::encryption::MasterKeyRef;
+use crate::error::CatalogError;
+use crate::lost_writes::LostWrite;
+use crate::row_keys::object_row;
+use crate::service::Catalog;
+use quorate_base::causality::{Dot, Stamp, VersionVector};
+use quorate_base::env::log;
+use quorate_base::types::{Key, NodeId};
+use quorate_cluster::tables::ReplicaSet;
+use quorate_registry::BucketRecord;
 
 /// The current write of a key.
 #[derive(Clone, Debug)]
@@ -70,7 +71,7 @@ impl Catalog {
             match response {
                 Ok(response) => lost.extend(response.into_iter().map(|write| (write.dot, write))),
                 Err(error) => {
-                    tracing::debug!(%replica, %error, "lost-write query to a replica failed");
+                    log::debug!(%replica, %error, "lost-write query to a replica failed");
                     unresponsive.push(*replica);
                 }
             }

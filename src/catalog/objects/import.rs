@@ -11,22 +11,22 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::catalog::body::BodySource;
-use crate::catalog::condition::WriteCondition;
-use crate::catalog::encryption::{Encryption, NewEncryption};
-use crate::catalog::error::CatalogError;
-use crate::catalog::kms_attributes::{KmsAttributes, is_managed_key_id, key_name_of_id};
-use crate::catalog::object_record::RecordUpdate;
-use crate::catalog::origin::{OriginObject, OriginQuery, import_of, is_vacant};
-use crate::catalog::origin_listing::{EMPTY_PAGES_MAX, earlier_end};
-use crate::catalog::rows::{ObjectRow, StoredObject};
-use crate::catalog::service::Catalog;
-use crate::catalog::write_context::WriteContext;
-use crate::causality::HybridTime;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::registry::BucketRecord;
-use crate::registry::settings::{ChangeSource, DefaultKey, StorageAmount, SubscriptionId};
-use crate::types::Key;
+use crate::body::BodySource;
+use crate::condition::WriteCondition;
+use crate::encryption::{Encryption, NewEncryption};
+use crate::error::CatalogError;
+use crate::kms_attributes::{KmsAttributes, is_managed_key_id, key_name_of_id};
+use crate::object_record::RecordUpdate;
+use crate::origin::{OriginObject, OriginQuery, import_of, is_vacant};
+use crate::origin_listing::{EMPTY_PAGES_MAX, earlier_end};
+use crate::rows::{ObjectRow, StoredObject};
+use crate::service::Catalog;
+use crate::write_context::WriteContext;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::types::Key;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{ChangeSource, DefaultKey, StorageAmount, SubscriptionId};
 
 use super::bodies::SmallBodies;
 use super::list::{ListEntry, ListObjects, ListPage};

@@ -7,22 +7,22 @@
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use crate::blob::{Availability, ExtentHealth, ExtentRef, RoutedExtent};
-use crate::catalog::error::CatalogError;
-use crate::catalog::rows::{
+use crate::error::CatalogError;
+use crate::rows::{
     BodyLocation, ObjectRow, StoredObject, VersionId, VersionLocation, VersionRow, VersionState,
     parse_version_key,
 };
-use crate::catalog::service::Catalog;
-use crate::causality::HybridTime;
-use crate::codec::decode_format;
-use crate::membership::Liveness;
-use crate::registry::BucketRecord;
-use crate::replication::{
+use crate::service::Catalog;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::decode_format;
+use quorate_base::ring::{Partition, ShardSegment};
+use quorate_base::types::NodeId;
+use quorate_blob::{Availability, ExtentHealth, ExtentRef, RoutedExtent};
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::{
     Level, ReadDetail, Record, ReplicaPlan, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
-use crate::ring::{Partition, ShardSegment};
-use crate::types::NodeId;
+use quorate_registry::BucketRecord;
 
 use super::get::load_manifest;
 
@@ -219,7 +219,7 @@ impl Catalog {
     }
 
     /// Works like [`Catalog::inspect_shard`] for one segment of an index shard.
-    pub(crate) async fn inspect_segment(
+    pub async fn inspect_segment(
         &self,
         bucket: &BucketRecord,
         segment: &ShardSegment,

@@ -3,15 +3,17 @@
 
 use bytes::Bytes;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::origin::import_of;
-use crate::catalog::pagination::{page_start, scan_nonempty_page};
-use crate::catalog::records::ObjectRecord;
-use crate::catalog::rows::ObjectRow;
-use crate::catalog::service::Catalog;
-use crate::registry::{BucketRecord, shards};
-use crate::replication::{ScanEntry, ScanPage, ScanQuery, ScanVisibility, ServiceLevel, TableId};
-use crate::types::Key;
+use crate::error::CatalogError;
+use crate::origin::import_of;
+use crate::pagination::{page_start, scan_nonempty_page};
+use crate::records::ObjectRecord;
+use crate::rows::ObjectRow;
+use crate::service::Catalog;
+use quorate_base::types::Key;
+use quorate_cluster::tables::{
+    ScanEntry, ScanPage, ScanQuery, ScanVisibility, ServiceLevel, TableId,
+};
+use quorate_registry::{BucketRecord, shards};
 
 /// A request for one page of a bucket's keys.
 #[derive(Clone, Debug, Default)]

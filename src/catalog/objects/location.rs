@@ -1,15 +1,15 @@
 //! The location report, which shows operators the partition and the replicas of a key.
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::row_keys::object_row;
-use crate::catalog::rows::ObjectRow;
-use crate::catalog::service::Catalog;
-use crate::causality::Stamp;
-use crate::codec::decode_format;
-use crate::registry::BucketRecord;
-use crate::replication::ReplicaSet;
-use crate::ring::{Partition, Token};
-use crate::types::{Key, NodeId};
+use crate::error::CatalogError;
+use crate::row_keys::object_row;
+use crate::rows::ObjectRow;
+use crate::service::Catalog;
+use quorate_base::causality::Stamp;
+use quorate_base::codec::decode_format;
+use quorate_base::ring::{Partition, Token};
+use quorate_base::types::{Key, NodeId};
+use quorate_cluster::tables::ReplicaSet;
+use quorate_registry::BucketRecord;
 
 /// The record that one replica holds for a key.
 #[derive(Clone, Debug, PartialEq, Eq)]

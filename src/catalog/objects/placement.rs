@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 
-use crate::blob::{ExtentRef, Share};
-use crate::catalog::error::CatalogError;
-use crate::catalog::row_keys::object_row;
-use crate::catalog::rows::BodyLocation;
-use crate::catalog::service::Catalog;
-use crate::registry::BucketRecord;
-use crate::replication::ReadDetail;
-use crate::types::{Key, NodeId};
+use crate::error::CatalogError;
+use crate::row_keys::object_row;
+use crate::rows::BodyLocation;
+use crate::service::Catalog;
+use quorate_base::types::{Key, NodeId};
+use quorate_blob::{ExtentRef, Share};
+use quorate_cluster::tables::ReadDetail;
+use quorate_registry::BucketRecord;
 
 /// An extent of an object and the data that each of its replicas holds.
 #[derive(Clone, Debug)]
@@ -60,7 +60,7 @@ impl Catalog {
     }
 
     /// Works like [`Catalog::kept_body`], and also returns the offset of a packed body in its pack.
-    pub(crate) async fn body_placement(
+    pub async fn body_placement(
         &self,
         bucket: &BucketRecord,
         key: &Key,

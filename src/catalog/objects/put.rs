@@ -5,25 +5,25 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::catalog::body::BodySource;
-use crate::catalog::checksum::split_by_compatibility;
-use crate::catalog::condition::WriteCondition;
-use crate::catalog::error::CatalogError;
-use crate::catalog::object_record::{PutReceipt, RecordUpdate};
-use crate::catalog::origin::import_of;
-use crate::catalog::quota_ledger::QuotaReservation;
-use crate::catalog::records::NewObject;
-use crate::catalog::row_keys::object_row;
-use crate::catalog::rows::{ObjectRow, StoredObject};
-use crate::catalog::service::Catalog;
-use crate::catalog::site_access::check_client_write;
-use crate::causality::HybridTime;
-use crate::codec::decode_format;
-use crate::env::probe;
-use crate::registry::BucketRecord;
-use crate::registry::settings::StorageAmount;
-use crate::replication::Level;
-use crate::types::{Key, UploadId};
+use crate::body::BodySource;
+use crate::checksum::split_by_compatibility;
+use crate::condition::WriteCondition;
+use crate::error::CatalogError;
+use crate::object_record::{PutReceipt, RecordUpdate};
+use crate::origin::import_of;
+use crate::quota_ledger::QuotaReservation;
+use crate::records::NewObject;
+use crate::row_keys::object_row;
+use crate::rows::{ObjectRow, StoredObject};
+use crate::service::Catalog;
+use crate::site_access::check_client_write;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::decode_format;
+use quorate_base::env::probe;
+use quorate_base::types::{Key, UploadId};
+use quorate_cluster::tables::Level;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::StorageAmount;
 
 use super::bodies::SmallBodies;
 
@@ -104,7 +104,7 @@ impl Catalog {
 
     /// Checks a condition early, so that a write that would fail is rejected at once. The check
     /// always passes if the current object was completed from `upload`.
-    pub(in crate::catalog) async fn check_condition(
+    pub(crate) async fn check_condition(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -166,7 +166,7 @@ impl Catalog {
     }
 
     /// Writes an object record or a tombstone unconditionally, in an unversioned bucket.
-    pub(in crate::catalog) async fn overwrite_object_row(
+    pub(crate) async fn overwrite_object_row(
         &self,
         bucket: &BucketRecord,
         key: &Key,

@@ -4,16 +4,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::object_record::{PutReceipt, RecordUpdate};
-use crate::catalog::records::ObjectSettings;
-use crate::catalog::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
-use crate::catalog::service::Catalog;
-use crate::catalog::versions::UpdateObjectFn;
-use crate::env::UnixMillis;
-use crate::registry::BucketRecord;
-use crate::replication::Level;
-use crate::types::Key;
+use crate::error::CatalogError;
+use crate::object_record::{PutReceipt, RecordUpdate};
+use crate::records::ObjectSettings;
+use crate::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
+use crate::service::Catalog;
+use crate::versions::UpdateObjectFn;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::Key;
+use quorate_cluster::tables::Level;
+use quorate_registry::BucketRecord;
 
 /// A function that computes new settings from the current settings. It may be called more than
 /// once.

@@ -24,18 +24,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 
-use crate::blob::{BlobWriteParams, CHUNK_BYTES, ExtentRef, Share};
-use crate::catalog::error::CatalogError;
-use crate::catalog::object_record::RecordUpdate;
-use crate::catalog::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
-use crate::catalog::service::Catalog;
-use crate::catalog::versions::ListedVersion;
-use crate::causality::HybridTime;
-use crate::env::{UnixMillis, deadline_in, probe};
-use crate::registry::BucketRecord;
-use crate::registry::settings::StorageClass;
-use crate::replication::{Outcome, ReadDetail};
-use crate::types::{Code, Key};
+use crate::error::CatalogError;
+use crate::object_record::RecordUpdate;
+use crate::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
+use crate::service::Catalog;
+use crate::versions::ListedVersion;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::{UnixMillis, deadline_in, probe};
+use quorate_base::types::{Code, Key};
+use quorate_blob::{BlobWriteParams, CHUNK_BYTES, ExtentRef, Share};
+use quorate_cluster::tables::{Outcome, ReadDetail};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::StorageClass;
 
 /// How long extents are copied before the record is updated. Replicas reject writes that started
 /// too long ago.
@@ -48,10 +48,10 @@ const SHARE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The object version whose body is replaced.
 #[derive(Clone, Copy)]
-pub(in crate::catalog) struct VersionTarget<'a> {
-    pub(in crate::catalog) bucket: &'a BucketRecord,
-    pub(in crate::catalog) key: &'a Key,
-    pub(in crate::catalog) version: Option<VersionId>,
+pub(crate) struct VersionTarget<'a> {
+    pub(crate) bucket: &'a BucketRecord,
+    pub(crate) key: &'a Key,
+    pub(crate) version: Option<VersionId>,
 }
 
 /// Returns whether one of a body's `count` extents must be rewritten for a class that uses `code`. A
@@ -75,7 +75,7 @@ impl Catalog {
     /// - [`CatalogError::Class`] if the cluster has too few nodes for the class.
     /// - An unavailability error if the data cannot currently be read or written in the new form.
     /// - The errors of [`Catalog::head_object`].
-    pub(in crate::catalog) async fn move_to_class(
+    pub(crate) async fn move_to_class(
         &self,
         bucket: &BucketRecord,
         listed: &ListedVersion,
@@ -160,7 +160,7 @@ impl Catalog {
 
     /// Copies one extent, and waits until every node that stores the new extent has its share. The
     /// copy is replicated if the code in `params` cannot currently be written.
-    pub(in crate::catalog) async fn copy_extent(
+    pub(crate) async fn copy_extent(
         &self,
         params: BlobWriteParams,
         extent: ExtentRef,
@@ -191,7 +191,7 @@ impl Catalog {
 
     /// Waits until every node of `extent` has its share, except nodes that the operator has
     /// declared lost.
-    pub(in crate::catalog) async fn await_all_shares(
+    pub(crate) async fn await_all_shares(
         &self,
         extent: ExtentRef,
         n: usize,
@@ -216,7 +216,7 @@ impl Catalog {
 
     /// Updates the body that a version references. Apart from the storage class, nothing that
     /// clients can see changes.
-    pub(in crate::catalog) async fn update_body_reference(
+    pub(crate) async fn update_body_reference(
         &self,
         VersionTarget { bucket, key, version }: VersionTarget<'_>,
         change: impl Fn(&StoredObject) -> Result<StoredObject, CatalogError> + Send + Sync + 'static,

@@ -1,9 +1,9 @@
 //! The rules that select bodies for packing and divide them into packs. This module performs no
 //! I/O.
 
-use crate::blob::{CHUNK_BYTES, EXTENT_BYTES_MAX};
-use crate::catalog::rows::{BodyLocation, StoredObject};
-use crate::types::{ByteCount, Code};
+use crate::rows::{BodyLocation, StoredObject};
+use quorate_base::types::{ByteCount, Code};
+use quorate_blob::{CHUNK_BYTES, EXTENT_BYTES_MAX};
 
 use super::index::ENTRY_OVERHEAD;
 use super::members::PackMember;
@@ -112,10 +112,10 @@ impl Batch {
 #[cfg(test)]
 mod tests {
     use super::{Batch, PackMember};
-    use crate::blob::{EXTENT_BYTES_MAX, ExtentRef};
-    use crate::catalog::rows::{BodyLocation, VersionId};
-    use crate::registry::settings::StorageClass;
-    use crate::types::{ByteCount, ExtentId, Key};
+    use crate::rows::{BodyLocation, VersionId};
+    use quorate_base::types::{ByteCount, ExtentId, Key};
+    use quorate_blob::{EXTENT_BYTES_MAX, ExtentRef};
+    use quorate_registry::settings::StorageClass;
 
     /// Returns the length in KiB of each 4+2 pack that `count` bodies of `kib` KiB produce.
     fn packs(count: usize, kib: u64, size: ByteCount) -> Vec<u64> {

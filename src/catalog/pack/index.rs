@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::blob::ObjectName;
-use crate::catalog::rows::{VersionId, VersionName};
-use crate::codec::{EncodeError, Format, decode_format, encode_format};
-use crate::ring::{Layout, Partition, ShardSegment};
-use crate::types::Key;
+use crate::rows::{VersionId, VersionName};
+use quorate_base::codec::{EncodeError, Format, decode_format, encode_format};
+use quorate_base::ring::{Layout, Partition, ShardSegment};
+use quorate_base::types::Key;
+use quorate_blob::ObjectName;
 
 /// An upper bound on the size of an index entry without its key, in bytes.
 pub(super) const ENTRY_OVERHEAD: u64 = 64;
@@ -21,15 +21,15 @@ const BOUND_BYTES_MAX: usize = 128;
 
 /// An object version for which a pack was written.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::catalog) struct IndexEntry {
+pub(crate) struct IndexEntry {
     #[serde(rename = "k")]
-    pub(in crate::catalog) key: Bytes,
+    pub(crate) key: Bytes,
     /// The name of the version, or `None` for the `null` version.
     #[serde(rename = "v", default, skip_serializing_if = "Option::is_none")]
     name: Option<VersionName>,
     /// The stored length of the body, in bytes.
     #[serde(rename = "l")]
-    pub(in crate::catalog) length: u64,
+    pub(crate) length: u64,
 }
 
 impl IndexEntry {
@@ -48,9 +48,9 @@ impl IndexEntry {
 
 /// The list of a pack's members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::catalog) struct PackIndex {
+pub(crate) struct PackIndex {
     #[serde(rename = "m")]
-    pub(in crate::catalog) entries: Vec<IndexEntry>,
+    pub(crate) entries: Vec<IndexEntry>,
 }
 
 impl Format for PackIndex {
@@ -78,7 +78,7 @@ impl PackIndex {
     }
 
     /// Returns the total length of the bodies, in bytes.
-    pub(in crate::catalog) fn body_bytes(&self) -> u64 {
+    pub(crate) fn body_bytes(&self) -> u64 {
         self.entries.iter().map(|entry| entry.length).fold(0, u64::saturating_add)
     }
 
@@ -110,7 +110,7 @@ pub(super) fn is_beyond(key: &[u8], last: &[u8]) -> bool {
 
 /// Returns the partitions that store the members of the pack with this name. Without the index, any
 /// key between the bounds in the name may be a member.
-pub(in crate::catalog) fn member_partitions(
+pub(crate) fn member_partitions(
     layout: &Layout,
     name: &ObjectName,
     index: Option<&PackIndex>,
@@ -132,10 +132,10 @@ mod tests {
     use bytes::Bytes;
 
     use super::{ENTRY_OVERHEAD, IndexEntry, PackIndex, is_beyond, key_bounds, member_partitions};
-    use crate::catalog::rows::{VersionId, VersionName};
-    use crate::reconfiguration::SplitBuilder;
-    use crate::ring::{Capacity, Layout, Member, PartitionCount};
-    use crate::types::{ClusterId, Key, NodeId, Zone};
+    use crate::rows::{VersionId, VersionName};
+    use quorate_base::reconfiguration::SplitBuilder;
+    use quorate_base::ring::{Capacity, Layout, Member, PartitionCount};
+    use quorate_base::types::{ClusterId, Key, NodeId, Zone};
 
     fn index_of(keys: &[String]) -> PackIndex {
         let version = VersionId::Named(VersionName { order: u64::MAX, salt: u64::MAX });

@@ -7,23 +7,23 @@ use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use futures_util::future::try_join_all;
 
-use crate::blob::{BlobError, CHUNK_BYTES, ExtentRef, ObjectName};
-use crate::catalog::error::CatalogError;
-use crate::catalog::row_keys::object_row_of;
-use crate::catalog::rows::{
+use crate::error::CatalogError;
+use crate::row_keys::object_row_of;
+use crate::rows::{
     BodyLocation, ObjectRow, StoredObject, VersionId, VersionLocation, VersionRow, VersionState,
     parse_version_key, version_row_of, versions_prefix,
 };
-use crate::catalog::service::{Catalog, ReplicationParams};
-use crate::causality::HybridTime;
-use crate::codec::decode_format;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::probe;
-use crate::registry::settings::StorageClass;
-use crate::replication::{
+use crate::service::{Catalog, ReplicationParams};
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::decode_format;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::probe;
+use quorate_base::types::Key;
+use quorate_blob::{BlobError, CHUNK_BYTES, ExtentRef, ObjectName};
+use quorate_cluster::tables::{
     HeldBy, Outcome, ReadDetail, Record, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
-use crate::types::Key;
+use quorate_registry::settings::StorageClass;
 
 use super::index::{IndexEntry, PackIndex, is_beyond, key_bounds};
 
@@ -34,16 +34,16 @@ const PAGE_ROWS: usize = 1_024;
 
 /// An object version and the body that it referenced when it was read.
 #[derive(Clone, Debug)]
-pub(in crate::catalog) struct PackMember {
-    pub(in crate::catalog) key: Key,
-    pub(in crate::catalog) version: VersionId,
-    pub(in crate::catalog) class: StorageClass,
-    pub(in crate::catalog) body: BodyLocation,
+pub(crate) struct PackMember {
+    pub(crate) key: Key,
+    pub(crate) version: VersionId,
+    pub(crate) class: StorageClass,
+    pub(crate) body: BodyLocation,
 }
 
 impl PackMember {
     /// Returns the stored length of the body in bytes. It is zero for a form that is never packed.
-    pub(in crate::catalog) fn length(&self) -> u64 {
+    pub(crate) fn length(&self) -> u64 {
         match &self.body {
             BodyLocation::Attached(extent) => extent.length,
             BodyLocation::Extents(extents) => extents.iter().map(|extent| extent.length).sum(),
@@ -55,11 +55,11 @@ impl PackMember {
 
 /// A pack and the parameters for reading the rows of its members.
 #[derive(Clone, Copy)]
-pub(in crate::catalog) struct PackRef<'a> {
-    pub(in crate::catalog) extent: ExtentRef,
+pub(crate) struct PackRef<'a> {
+    pub(crate) extent: ExtentRef,
     /// The routing key of the members' index shard.
-    pub(in crate::catalog) shard: &'a Bytes,
-    pub(in crate::catalog) replication: ReplicationParams,
+    pub(crate) shard: &'a Bytes,
+    pub(crate) replication: ReplicationParams,
 }
 
 impl PackRef<'_> {
@@ -117,7 +117,7 @@ impl Catalog {
     }
 
     /// Reads the index of a pack. Returns `None` if no node has an intact copy of it.
-    pub(in crate::catalog) async fn read_pack_index(
+    pub(crate) async fn read_pack_index(
         &self,
         pack: PackRef<'_>,
     ) -> Result<Option<PackIndex>, CatalogError> {
@@ -137,7 +137,7 @@ impl Catalog {
     }
 
     /// Returns the members among `entries` that are live.
-    pub(in crate::catalog) async fn live_members(
+    pub(crate) async fn live_members(
         &self,
         pack: PackRef<'_>,
         entries: &[IndexEntry],
@@ -154,7 +154,7 @@ impl Catalog {
 
     /// Returns whether any object references the pack with this name. The result does not justify
     /// freeing the pack, because the pack may still be in the process of being written.
-    pub(in crate::catalog) async fn is_pack_referenced(
+    pub(crate) async fn is_pack_referenced(
         &self,
         pack: PackRef<'_>,
         name: &ObjectName,
@@ -172,7 +172,7 @@ impl Catalog {
 
     /// Finds the rows that reference a pack without reading its index. The scan ends early once it
     /// has found `enough` rows.
-    pub(in crate::catalog) async fn scan_for_members(
+    pub(crate) async fn scan_for_members(
         &self,
         pack: PackRef<'_>,
         name: &ObjectName,

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use prometheus::{IntCounter, IntGauge};
 
-use crate::env::metrics;
+use quorate_base::env::metrics;
 
 pub(super) static PACKS_WRITTEN: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter("quorate_packs_written_total", "Packs that this node wrote.")
@@ -21,18 +21,18 @@ pub(super) static PENDING_BYTES: LazyLock<IntGauge> = LazyLock::new(|| {
     let help = "Bytes of small objects that this node has yet to pack, as of its last scan.";
     metrics::gauge("quorate_packing_pending_bytes", help)
 });
-pub(in crate::catalog) static PACKING_FAILURES: LazyLock<IntCounter> = LazyLock::new(|| {
+pub(crate) static PACKING_FAILURES: LazyLock<IntCounter> = LazyLock::new(|| {
     let help = "Attempts to write or review a pack that failed and will be retried.";
     metrics::counter("quorate_packing_failures_total", help)
 });
-pub(in crate::catalog) static PACKS_REPACKED: LazyLock<IntCounter> = LazyLock::new(|| {
+pub(crate) static PACKS_REPACKED: LazyLock<IntCounter> = LazyLock::new(|| {
     let help = "Packs whose remaining objects this node moved out to reclaim space.";
     metrics::counter("quorate_packs_repacked_total", help)
 });
-pub(in crate::catalog) static PACKS_FREED: LazyLock<IntCounter> = LazyLock::new(|| {
+pub(crate) static PACKS_FREED: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter("quorate_packs_freed_total", "Unreferenced packs that this node freed.")
 });
-pub(in crate::catalog) static DEAD_BYTES: LazyLock<IntGauge> = LazyLock::new(|| {
+pub(crate) static DEAD_BYTES: LazyLock<IntGauge> = LazyLock::new(|| {
     let help = "Estimated bytes of deleted and overwritten objects in the packs that this node is \
          responsible for, without parity.";
     metrics::gauge("quorate_pack_dead_bytes", help)

@@ -9,15 +9,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::blob::{ExtentRef, ObjectName};
-use crate::catalog::pack_state::PackSettings;
-use crate::causality::HybridTime;
-use crate::codec::{EncodeError, Format, encode_format};
-use crate::store::{Batch, Family};
-use crate::types::ExtentId;
+use crate::pack_state::PackSettings;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::{EncodeError, Format, encode_format};
+use quorate_base::types::ExtentId;
+use quorate_blob::{ExtentRef, ObjectName};
+use quorate_store::{Batch, Family};
 
 /// The key prefix of all notes. Other queue entries begin with a lower partition number.
-pub(in crate::catalog) const NOTES_PREFIX: [u8; 4] = [0xff; 4];
+pub(crate) const NOTES_PREFIX: [u8; 4] = [0xff; 4];
 /// The number of grace periods for which notes are gathered before a review, unless they already
 /// show that the pack is sparse. By default this is one day.
 const GATHER_GRACE_PERIODS: u32 = 24;
@@ -27,7 +27,7 @@ const STAGGER_GRACE_PERIODS: u32 = 3;
 
 /// The event that a note records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::catalog) enum NoteState {
+pub(crate) enum NoteState {
     /// References may have been dropped since the last review.
     #[serde(rename = "d")]
     Dropped,
@@ -41,26 +41,26 @@ pub(in crate::catalog) enum NoteState {
 
 /// A note about a pack, stored in [`Family::Unrefs`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::catalog) struct PackNote {
+pub(crate) struct PackNote {
     #[serde(rename = "p")]
-    pub(in crate::catalog) pack: ExtentRef,
+    pub(crate) pack: ExtentRef,
     /// A member or the name of the pack. Its replicas take turns in reviewing the pack.
     #[serde(rename = "o")]
-    pub(in crate::catalog) object: ObjectName,
+    pub(crate) object: ObjectName,
     /// The replication factor of the members' rows.
     #[serde(rename = "n")]
-    pub(in crate::catalog) n: u8,
+    pub(crate) n: u8,
     #[serde(rename = "e")]
-    pub(in crate::catalog) state: NoteState,
+    pub(crate) state: NoteState,
     /// The estimated number of dead bytes that this note accounts for.
     #[serde(rename = "d")]
-    pub(in crate::catalog) dead: u64,
+    pub(crate) dead: u64,
     /// The time at which the first of these bytes became dead.
     #[serde(rename = "f")]
-    pub(in crate::catalog) dead_since: HybridTime,
+    pub(crate) dead_since: HybridTime,
     /// The time at which the note was written.
     #[serde(rename = "t")]
-    pub(in crate::catalog) written: HybridTime,
+    pub(crate) written: HybridTime,
 }
 
 impl Format for PackNote {
@@ -71,7 +71,7 @@ impl Format for PackNote {
 
 impl PackNote {
     /// Creates a note that `dead` bytes of `pack` may have lost their reference at `now`.
-    pub(in crate::catalog) fn dropped(
+    pub(crate) fn dropped(
         pack: ExtentRef,
         (object, n): (ObjectName, u8),
         dead: u64,
@@ -81,18 +81,18 @@ impl PackNote {
     }
 
     /// Returns the key prefix of the notes about `pack`.
-    pub(in crate::catalog) fn prefix(pack: ExtentId) -> Vec<u8> {
+    pub(crate) fn prefix(pack: ExtentId) -> Vec<u8> {
         [&NOTES_PREFIX[..], pack.as_bytes()].concat()
     }
 
     /// Returns the key of this note. A later note has another key, so a review that deletes the
     /// notes that it has read cannot delete a note that arrived meanwhile.
-    pub(in crate::catalog) fn key(&self) -> Bytes {
+    pub(crate) fn key(&self) -> Bytes {
         [&Self::prefix(self.pack.id)[..], &self.written.0.to_be_bytes()].concat().into()
     }
 
     /// Adds this note to `batch`.
-    pub(in crate::catalog) fn store(&self, batch: &mut Batch) -> Result<(), EncodeError> {
+    pub(crate) fn store(&self, batch: &mut Batch) -> Result<(), EncodeError> {
         batch.put(Family::Unrefs, self.key(), encode_format(self)?);
         Ok(())
     }
@@ -100,13 +100,13 @@ impl PackNote {
 
 /// The inputs that decide when this node reviews a pack.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::catalog) struct ReviewDelays {
+pub(crate) struct ReviewDelays {
     /// The current time, in milliseconds since the Unix epoch.
-    pub(in crate::catalog) now: u64,
-    pub(in crate::catalog) grace: Duration,
-    pub(in crate::catalog) settings: PackSettings,
+    pub(crate) now: u64,
+    pub(crate) grace: Duration,
+    pub(crate) settings: PackSettings,
     /// Whether this node may currently write packs.
-    pub(in crate::catalog) may_repack: bool,
+    pub(crate) may_repack: bool,
 }
 
 impl ReviewDelays {
@@ -115,7 +115,7 @@ impl ReviewDelays {
     }
 
     /// Returns whether a pack with `dead` of `total` bytes should be repacked.
-    pub(in crate::catalog) fn is_wasteful(&self, dead: u64, total: u64, since: HybridTime) -> bool {
+    pub(crate) fn is_wasteful(&self, dead: u64, total: u64, since: HybridTime) -> bool {
         let after = self.settings.repack_after;
         self.is_sparse(dead, total)
             || (dead > 0 && !after.is_zero() && self.has_passed(since, after))
@@ -129,23 +129,23 @@ impl ReviewDelays {
 
 /// All of this node's notes about one pack.
 #[derive(Clone, Debug)]
-pub(in crate::catalog) struct PackNotes {
+pub(crate) struct PackNotes {
     /// The combination of the notes, with the time of the newest one.
-    pub(in crate::catalog) summary: PackNote,
-    pub(in crate::catalog) keys: Vec<Bytes>,
+    pub(crate) summary: PackNote,
+    pub(crate) keys: Vec<Bytes>,
     /// The time of the oldest note that no review has covered.
     unreviewed_since: Option<HybridTime>,
 }
 
 impl PackNotes {
-    pub(in crate::catalog) fn new(note: PackNote) -> Self {
+    pub(crate) fn new(note: PackNote) -> Self {
         let unreviewed_since = (note.state == NoteState::Dropped).then_some(note.written);
         Self { keys: vec![note.key()], summary: note, unreviewed_since }
     }
 
     /// Adds a note that is newer than the previous ones. The newest note determines the state, so
     /// any dropped reference restarts the read grace period.
-    pub(in crate::catalog) fn add(&mut self, note: PackNote) {
+    pub(crate) fn add(&mut self, note: PackNote) {
         self.keys.push(note.key());
         if note.state == NoteState::Dropped {
             self.unreviewed_since.get_or_insert(note.written);
@@ -159,7 +159,7 @@ impl PackNotes {
 
     /// Returns whether the pack is due for a review on a node that has `rank` live replicas before
     /// it.
-    pub(in crate::catalog) fn is_due(&self, delays: &ReviewDelays, rank: u32) -> bool {
+    pub(crate) fn is_due(&self, delays: &ReviewDelays, rank: u32) -> bool {
         let PackNote { pack, state, dead, dead_since, written, .. } = self.summary;
         if state == NoteState::Unreferenced {
             return delays.has_passed(written, delays.grace);
@@ -184,10 +184,10 @@ mod tests {
     use bytes::Bytes;
 
     use super::{NoteState, PackNote, PackNotes, ReviewDelays};
-    use crate::blob::{ExtentRef, ObjectName};
-    use crate::catalog::pack_state::PackSettings;
-    use crate::causality::HybridTime;
-    use crate::types::ExtentId;
+    use crate::pack_state::PackSettings;
+    use quorate_base::causality::HybridTime;
+    use quorate_base::types::ExtentId;
+    use quorate_blob::{ExtentRef, ObjectName};
 
     const HOUR: u64 = 3_600_000;
 

@@ -8,16 +8,16 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::messages::{CatalogReply, CatalogRequest};
-use crate::catalog::pack_state::{PackSettings, PackingStatus};
-use crate::catalog::service::Catalog;
-use crate::env::{Monotonic, NextStep, Step, Worker};
-use crate::membership::facts;
-use crate::registry::settings::StorageClass;
-use crate::registry::{BucketRecord, call_peer};
-use crate::replication::Repair;
-use crate::types::{BucketId, Code};
+use crate::error::CatalogError;
+use crate::messages::{CatalogReply, CatalogRequest};
+use crate::pack_state::{PackSettings, PackingStatus};
+use crate::service::Catalog;
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, log};
+use quorate_base::types::{BucketId, Code};
+use quorate_cluster::membership::facts;
+use quorate_cluster::tables::Repair;
+use quorate_registry::settings::StorageClass;
+use quorate_registry::{BucketRecord, call_peer};
 
 use super::metrics::{PACKED_BYTES, PACKING_FAILURES, PENDING_BYTES, register};
 use super::scan::{BucketScan, PlannedPack};
@@ -59,11 +59,7 @@ struct Packer {
 
 impl Catalog {
     /// Returns the worker that packs small objects. Pausing `repair` also pauses packing.
-    pub(in crate::catalog) fn packer(
-        &self,
-        settings: PackSettings,
-        repair: &Arc<Repair>,
-    ) -> Worker {
+    pub(crate) fn packer(&self, settings: PackSettings, repair: &Arc<Repair>) -> Worker {
         register();
         let state = Packer {
             catalog: self.clone(),
@@ -122,7 +118,7 @@ impl Packer {
                 }
             };
         if let Err(error) = &result {
-            tracing::warn!(bucket = %scan.bucket, %error, "packing failed and will be retried");
+            log::warn!(bucket = %scan.bucket, %error, "packing failed and will be retried");
             PACKING_FAILURES.inc();
             scan.failures += 1;
             scan.status.wait_reason = Some(error.to_string());

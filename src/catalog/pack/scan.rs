@@ -1,6 +1,6 @@
 //! The paged scan of this node's rows of one bucket for bodies to pack.
 //!
-//! The scan packs the rows of the [segments](crate::catalog::segments) for which this node is
+//! The scan packs the rows of the [segments](crate::scan_ranges) for which this node is
 //! responsible, and ends each pack at the end of its segment. Reviewing a pack then needs only the
 //! replicas of one range, and the scan that replaces a lost index does not cross unrelated ranges.
 
@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::pack_state::{PackSettings, PackingStatus};
-use crate::catalog::rows::BodyLocation;
-use crate::catalog::service::Catalog;
-use crate::registry::BucketRecord;
-use crate::registry::settings::{StorageAmount, StorageClass};
-use crate::replication::{LocalRow, ReplicaSet, RowKey, TableId};
-use crate::ring::{Layout, ShardSegment};
-use crate::types::{BucketId, Code};
+use crate::error::CatalogError;
+use crate::pack_state::{PackSettings, PackingStatus};
+use crate::rows::BodyLocation;
+use crate::service::Catalog;
+use quorate_base::ring::{Layout, ShardSegment};
+use quorate_base::types::{BucketId, Code};
+use quorate_cluster::tables::{LocalRow, ReplicaSet, RowKey, TableId};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{StorageAmount, StorageClass};
 
 use super::batch::{Batch, qualifies};
 use super::members::{PackMember, RowVersion};
@@ -97,7 +97,7 @@ impl BucketScan {
 impl Catalog {
     /// Returns the number of live replicas of `row` that precede this node. For a node that is not
     /// a replica, this is the number of all live replicas, and at least one.
-    pub(in crate::catalog) fn rank_for_row(&self, layout: &Layout, row: &RowKey, n: usize) -> u32 {
+    pub(crate) fn rank_for_row(&self, layout: &Layout, row: &RowKey, n: usize) -> u32 {
         let (replicas, me) =
             (ReplicaSet::of(layout, row.partition(layout)), self.coordinator.site().node);
         let live = || replicas.owners(n).iter().filter(|node| self.appears_up(**node));

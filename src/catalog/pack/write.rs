@@ -6,21 +6,21 @@ use bytes::{Bytes, BytesMut};
 use futures_util::TryStreamExt;
 use futures_util::future::join_all;
 
-use crate::blob::{BlobWriteParams, ExtentRef};
-use crate::catalog::error::CatalogError;
-use crate::catalog::objects::{BodySwap, extent_write_params};
-use crate::catalog::rows::{BodyLocation, PackedBody};
-use crate::catalog::service::{Catalog, ReplicationParams};
-use crate::causality::HybridTime;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::probe;
-use crate::membership::{Liveness, facts};
-use crate::registry::BucketRecord;
-use crate::registry::settings::{StorageAmount, StorageClass};
-use crate::replication::{Level, Outcome, Repair, ReplicationError};
-use crate::ring::Layout;
-use crate::store::{Batch, Family};
-use crate::types::{ByteCount, Code, NodeId};
+use crate::error::CatalogError;
+use crate::objects::{BodySwap, extent_write_params};
+use crate::rows::{BodyLocation, PackedBody};
+use crate::service::{Catalog, ReplicationParams};
+use quorate_base::causality::HybridTime;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::probe;
+use quorate_base::ring::Layout;
+use quorate_base::types::{ByteCount, Code, NodeId};
+use quorate_blob::{BlobWriteParams, ExtentRef};
+use quorate_cluster::membership::{Liveness, facts};
+use quorate_cluster::tables::{Level, Outcome, Repair, ReplicationError};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{StorageAmount, StorageClass};
+use quorate_store::{Batch, Family};
 
 use super::batch::{efficient_prefix, stripe_bytes};
 use super::index::{IndexEntry, PackIndex};
@@ -47,7 +47,7 @@ impl Catalog {
     }
 
     /// Returns the reason why this node must not pack or repack now, if there is one.
-    pub(in crate::catalog) async fn packing_obstacle(&self, repair: &Repair) -> Option<String> {
+    pub(crate) async fn packing_obstacle(&self, repair: &Repair) -> Option<String> {
         if let Ok(Some(node)) = self.coordinator.member_below(facts::SCALING_REVISION)
             && !is_planted(Mutation::PackForOldMembers)
         {
@@ -64,7 +64,7 @@ impl Catalog {
     }
 
     /// Returns the reason why a pack with `code` cannot get all its fragments now, if there is one.
-    pub(in crate::catalog) fn missing_nodes(&self, layout: &Layout, code: Code) -> Option<String> {
+    pub(crate) fn missing_nodes(&self, layout: &Layout, code: Code) -> Option<String> {
         let storing = layout.members().iter().filter(|member| member.capacity.0 > 0);
         let up = storing.filter(|member| self.appears_up(member.node)).count();
         (up < code.fragments()).then(|| {
@@ -75,7 +75,7 @@ impl Catalog {
 
     /// Returns the code of new packs for each storage class of `bucket` that is packed. A class is
     /// omitted if the re-encoder would object to its code.
-    pub(in crate::catalog) fn pack_codes(
+    pub(crate) fn pack_codes(
         &self,
         layout: &Layout,
         bucket: &BucketRecord,
@@ -115,7 +115,7 @@ impl Catalog {
 
     /// Moves live members out of a pack. `code_of` returns the code of the new pack for a storage
     /// class, or `None` for replication. Returns the amount that was moved.
-    pub(in crate::catalog) async fn repack(
+    pub(crate) async fn repack(
         &self,
         bucket: &BucketRecord,
         pack: PackRef<'_>,

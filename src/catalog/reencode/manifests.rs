@@ -1,12 +1,12 @@
 //! The rewrite of a manifest whose form does not match the extents that it lists. An earlier release
 //! or an outage leaves such a manifest. A rewrite of the extents replaces the manifest anyway.
 
-use crate::blob::BlobWriteParams;
-use crate::catalog::encoding_policy::{Mismatch, manifest_code};
-use crate::catalog::error::CatalogError;
-use crate::catalog::rows::BodyLocation;
-use crate::catalog::service::Catalog;
-use crate::registry::settings::StorageAmount;
+use crate::encoding_policy::{Mismatch, manifest_code};
+use crate::error::CatalogError;
+use crate::rows::BodyLocation;
+use crate::service::Catalog;
+use quorate_blob::BlobWriteParams;
+use quorate_registry::settings::StorageAmount;
 
 use super::rewrite::{RewritePermit, RewriteResult};
 use super::scan::{ScannedBody, Shard};

@@ -20,7 +20,7 @@
 //! 2. Only the location of the body changes. The stored bytes are copied unchanged, so no
 //!    encryption key is needed.
 //! 3. A rewrite never overrides a client's write. It uses Paxos in strong buckets, and a
-//!    [revision](crate::replication::QuorumCoordinator::revise) elsewhere.
+//!    [revision](quorate_cluster::tables::QuorumCoordinator::revise) elsewhere.
 //! 4. A shard is cleared for a shrinking plan only if a complete count finds that none of its
 //!    extents is too wide. That count must start after all requests that could still commit an
 //!    extent that is too wide have ended.

@@ -2,13 +2,13 @@
 //! match their storage class move together, so that they stay packed if their class still has an
 //! erasure code. Members in other segments are left to the nodes responsible for them.
 
-use crate::blob::ExtentRef;
-use crate::catalog::encoding_policy::{ExtentForm, Mismatch};
-use crate::catalog::error::CatalogError;
-use crate::catalog::pack::{PackMember, PackRef};
-use crate::catalog::service::Catalog;
-use crate::env::probe;
-use crate::registry::settings::StorageAmount;
+use crate::encoding_policy::{ExtentForm, Mismatch};
+use crate::error::CatalogError;
+use crate::pack::{PackMember, PackRef};
+use crate::service::Catalog;
+use quorate_base::env::probe;
+use quorate_blob::ExtentRef;
+use quorate_registry::settings::StorageAmount;
 
 use super::rewrite::RewritePermit;
 use super::scan::Shard;

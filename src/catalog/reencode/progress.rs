@@ -6,15 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 
-use crate::catalog::messages::{CatalogReply, CatalogRequest};
-use crate::catalog::reencode_backlog::WrittenForm;
-use crate::catalog::segments::segments_of;
-use crate::catalog::service::Catalog;
-use crate::membership::Liveness;
-use crate::registry::settings::{StorageAmount, StorageClass};
-use crate::registry::{BucketRecord, call_peer};
-use crate::ring::{Layout, LayoutVersion, ShardSegment};
-use crate::types::{Code, NodeId, ReencodingProgress};
+use crate::messages::{CatalogReply, CatalogRequest};
+use crate::reencode_backlog::WrittenForm;
+use crate::scan_ranges::segments_of;
+use crate::service::Catalog;
+use quorate_base::ring::{Layout, LayoutVersion, ShardSegment};
+use quorate_base::types::{Code, NodeId, ReencodingProgress};
+use quorate_cluster::membership::Liveness;
+use quorate_registry::settings::{StorageAmount, StorageClass};
+use quorate_registry::{BucketRecord, call_peer};
 
 /// The maximum number of wait reasons that one node reports.
 const WAITS_MAX: usize = 4;

@@ -3,17 +3,17 @@
 
 use std::time::Duration;
 
-use crate::blob::{BlobWriteParams, ExtentRef};
-use crate::catalog::encoding_policy::{ExtentForm, Mismatch};
-use crate::catalog::error::CatalogError;
-use crate::catalog::objects::{BodySwap, extent_write_params};
-use crate::catalog::pack::PackMember;
-use crate::catalog::rows::{BodyLocation, UploadKind, UploadRow};
-use crate::catalog::service::Catalog;
-use crate::env::{deadline_in, probe};
-use crate::registry::settings::StorageAmount;
-use crate::replication::{Level, Outcome};
-use crate::types::ByteCount;
+use crate::encoding_policy::{ExtentForm, Mismatch};
+use crate::error::CatalogError;
+use crate::objects::{BodySwap, extent_write_params};
+use crate::pack::PackMember;
+use crate::rows::{BodyLocation, UploadKind, UploadRow};
+use crate::service::Catalog;
+use quorate_base::env::{deadline_in, probe};
+use quorate_base::types::ByteCount;
+use quorate_blob::{BlobWriteParams, ExtentRef};
+use quorate_cluster::tables::{Level, Outcome};
+use quorate_registry::settings::StorageAmount;
 
 use super::scan::{BodyRecord, ScannedBody, Shard};
 

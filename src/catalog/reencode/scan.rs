@@ -5,23 +5,23 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::blob::{Availability, ExtentRef, RoutedExtent, Share};
-use crate::catalog::encoding_policy::{EncodingPolicy, ExtentForm, Mismatch};
-use crate::catalog::error::CatalogError;
-use crate::catalog::row_keys::{object_row, parse_upload_or_part_key, upload_row};
-use crate::catalog::rows::{
+use crate::encoding_policy::{EncodingPolicy, ExtentForm, Mismatch};
+use crate::error::CatalogError;
+use crate::row_keys::{object_row, parse_upload_or_part_key, upload_row};
+use crate::rows::{
     BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionId,
     VersionRow, VersionState, parse_version_key,
 };
-use crate::catalog::service::{Catalog, ReplicationParams};
-use crate::codec::decode_format;
-use crate::registry::BucketRecord;
-use crate::registry::settings::StorageClass;
-use crate::replication::{
+use crate::service::{Catalog, ReplicationParams};
+use quorate_base::codec::decode_format;
+use quorate_base::ring::{Reassignment, ShardSegment};
+use quorate_base::types::{ByteCount, Key, UploadId};
+use quorate_blob::{Availability, ExtentRef, RoutedExtent, Share};
+use quorate_cluster::tables::{
     Level, ReadDetail, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
-use crate::ring::{Reassignment, ShardSegment};
-use crate::types::{ByteCount, Key, UploadId};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::StorageClass;
 
 /// The number of records per page.
 const PAGE_ROWS: usize = 256;

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use crate::catalog::encoding_policy::Mismatch;
-use crate::catalog::reencode_backlog::{MismatchCounts, ShardStatus};
-use crate::env::Monotonic;
-use crate::ring::LayoutVersion;
+use crate::encoding_policy::Mismatch;
+use crate::reencode_backlog::{MismatchCounts, ShardStatus};
+use quorate_base::env::Monotonic;
+use quorate_base::ring::LayoutVersion;
 
 use super::scan::Cursor;
 
@@ -185,8 +185,8 @@ mod tests {
     use std::time::Duration;
 
     use super::{LayoutVersion, Mismatch, Monotonic, PassKind, Schedule};
-    use crate::env::{Clock, OsClock};
-    use crate::registry::settings::StorageAmount;
+    use quorate_base::env::{Clock, OsClock};
+    use quorate_registry::settings::StorageAmount;
 
     const PLAN: Option<LayoutVersion> = Some(LayoutVersion(5));
     const SETTLE: Duration = Duration::from_secs(20);

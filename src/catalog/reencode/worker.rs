@@ -8,18 +8,18 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use prometheus::{IntCounter, IntGauge, IntGaugeVec};
 
-use crate::catalog::encoding_policy::{EncodingPolicy, Mismatch};
-use crate::catalog::error::CatalogError;
-use crate::catalog::reencode_backlog::WrittenForm;
-use crate::catalog::rows::BodyLocation;
-use crate::catalog::service::Catalog;
-use crate::env::{Monotonic, NextStep, Step, Worker, metrics};
-use crate::membership::facts;
-use crate::registry::BucketRecord;
-use crate::registry::settings::StorageAmount;
-use crate::replication::{Level, Repair, ReplicaSet};
-use crate::ring::{LIST_LENGTH_MAX, Layout, ShardSegment};
-use crate::types::NodeId;
+use crate::encoding_policy::{EncodingPolicy, Mismatch};
+use crate::error::CatalogError;
+use crate::reencode_backlog::WrittenForm;
+use crate::rows::BodyLocation;
+use crate::service::Catalog;
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics};
+use quorate_base::ring::{LIST_LENGTH_MAX, Layout, ShardSegment};
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::facts;
+use quorate_cluster::tables::{Level, Repair, ReplicaSet};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::StorageAmount;
 
 use super::progress::{may_be_too_wide, shrinking_plan};
 use super::rewrite::RewritePermit;
@@ -372,7 +372,7 @@ impl Reencoder {
         FAILURES.inc();
         let (bucket, key) = (&bucket.name, body.key.as_str());
         if pass.failure.is_none() {
-            tracing::warn!(%bucket, key, %error, "re-encoding failed and will be retried");
+            log::warn!(%bucket, key, %error, "re-encoding failed and will be retried");
         }
         pass.failure = Some(format!(
             "{bucket}/{key} cannot be re-encoded ({error}): start all nodes, or restore or delete the object"

@@ -6,16 +6,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::key_generation::KeyGeneration;
-use crate::catalog::key_messages::{
+use crate::error::CatalogError;
+use crate::key_generation::KeyGeneration;
+use crate::key_messages::{
     CountPage, CountScope, Dependents, KeyCallError, KeyReply, KeyRequest, RowCursor,
     storage_members,
 };
-use crate::env::{Monotonic, deadline_in, timeout_at};
-use crate::registry::bucket_of;
-use crate::replication::{LocalRow, TableId};
-use crate::types::{BucketId, NodeId};
+use quorate_base::env::{Monotonic, deadline_in, timeout_at};
+use quorate_base::types::{BucketId, NodeId};
+use quorate_cluster::tables::{LocalRow, TableId};
+use quorate_registry::bucket_of;
 
 use super::handle::KeyRotation;
 use super::references::references;

@@ -1,6 +1,6 @@
 //! The entry point to key rotation.
 
-use crate::catalog::service::Catalog;
+use crate::service::Catalog;
 
 /// Operations that count, rewrap and retire the generations of master keys.
 #[derive(Clone, Copy)]

@@ -3,19 +3,17 @@
 
 use bytes::Bytes;
 
-use crate::catalog::encryption::Encryption;
-use crate::catalog::error::CatalogError;
-use crate::catalog::key_generation::KeyGeneration;
-use crate::catalog::key_messages::RowCursor;
-use crate::catalog::row_keys::parse_upload_or_part_key;
-use crate::catalog::rows::{
-    ObjectRow, UploadKind, UploadRow, UploadState, VersionRow, parse_version_key,
-};
-use crate::catalog::values::{KvRow, KvValue, RegisterRow};
-use crate::codec::{Format, FormatError, decode_format, encode_format};
-use crate::registry::KeyName;
-use crate::replication::{Change, ReplicationError, RowKey, TableId};
-use crate::types::Key;
+use crate::encryption::Encryption;
+use crate::error::CatalogError;
+use crate::key_generation::KeyGeneration;
+use crate::key_messages::RowCursor;
+use crate::row_keys::parse_upload_or_part_key;
+use crate::rows::{ObjectRow, UploadKind, UploadRow, UploadState, VersionRow, parse_version_key};
+use crate::values::{KvRow, KvValue, RegisterRow};
+use quorate_base::codec::{Format, FormatError, decode_format, encode_format};
+use quorate_base::types::Key;
+use quorate_cluster::tables::{Change, ReplicationError, RowKey, TableId};
+use quorate_registry::KeyName;
 
 /// The tables that hold wrapped keys or encrypted values. A [`RowCursor`] indexes this list, so
 /// only append to it.
@@ -150,7 +148,7 @@ pub(super) fn references(table: TableId, record: &[u8]) -> Result<Vec<KeyGenerat
 /// # Errors
 /// Returns [`ReplicationError::Busy`], so that the client retries and its gateway uses the current
 /// generation.
-pub(in crate::catalog) fn check_key_fences(
+pub(crate) fn check_key_fences(
     fenced: &[KeyGeneration],
     change: &Change<'_>,
 ) -> Result<(), ReplicationError> {
@@ -176,13 +174,13 @@ mod tests {
     use bytes::Bytes;
 
     use super::check_key_fences;
-    use crate::catalog::key_generation::KeyGeneration;
-    use crate::catalog::values::{KvValue, RegisterRow};
-    use crate::codec::encode_format;
-    use crate::registry::KeyName;
-    use crate::replication::{Change, RowKey, TableId};
-    use crate::ring::Partition;
-    use crate::types::BucketId;
+    use crate::key_generation::KeyGeneration;
+    use crate::values::{KvValue, RegisterRow};
+    use quorate_base::codec::encode_format;
+    use quorate_base::ring::Partition;
+    use quorate_base::types::BucketId;
+    use quorate_cluster::tables::{Change, RowKey, TableId};
+    use quorate_registry::KeyName;
 
     fn register(generation: Option<u32>) -> Vec<u8> {
         let value = KvValue { generation, ..KvValue::new(Bytes::from_static(b"value")) };

@@ -3,11 +3,12 @@
 
 use futures_util::future::join_all;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::key_generation::KeyGeneration;
-use crate::catalog::key_messages::{KeyRequest, storage_members};
-use crate::registry::{KeyName, RegistryError};
-use crate::types::{NodeId, OperationId};
+use crate::error::CatalogError;
+use crate::key_generation::KeyGeneration;
+use crate::key_messages::{KeyRequest, storage_members};
+use quorate_base::env::log;
+use quorate_base::types::{NodeId, OperationId};
+use quorate_registry::{KeyName, RegistryError};
 
 use super::census::KeyCensus;
 use super::handle::KeyRotation;
@@ -66,9 +67,9 @@ impl KeyRotation<'_> {
         }
         self.catalog.registry.retire_key(name, generation).await?;
         match census.proves_unused() {
-            true => tracing::info!(%name, generation, "retired an unused key generation"),
+            true => log::info!(%name, generation, "retired an unused key generation"),
             false => {
-                tracing::warn!(%name, generation, ?census, "retired a key generation by force")
+                log::warn!(%name, generation, ?census, "retired a key generation by force")
             }
         }
         Ok(census)

@@ -12,16 +12,16 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::key_messages::{
+use crate::error::CatalogError;
+use crate::key_messages::{
     KeyCallError, KeyReply, KeyRequest, RewrapPage, RowCursor, send_key_request, storage_members,
 };
-use crate::catalog::rows::VersionId;
-use crate::codec::{decode_message, encode_message};
-use crate::env::deadline_in;
-use crate::registry::BucketRecord;
-use crate::replication::{LocalRow, Outcome, ReplicaSet, Revision};
-use crate::types::{BucketId, NodeId};
+use crate::rows::VersionId;
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::{deadline_in, log};
+use quorate_base::types::{BucketId, NodeId};
+use quorate_cluster::tables::{LocalRow, Outcome, ReplicaSet, Revision};
+use quorate_registry::BucketRecord;
 
 use super::handle::KeyRotation;
 use super::references::{EncryptedRecord, WrappedPart, client_key};
@@ -230,7 +230,7 @@ impl KeyRotation<'_> {
         if let Err(error) =
             send_key_request(&self.catalog.coordinator, peer, &request, STORE_TIMEOUT).await
         {
-            tracing::debug!(%peer, %error, "a replica did not store rewrapped records");
+            log::debug!(%peer, %error, "a replica did not store rewrapped records");
         }
     }
 

@@ -5,12 +5,10 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::key_messages::{
-    KeyCallError, KeyReply, KeyRequest, RowCursor, send_key_request,
-};
-use crate::replication::ReplicationError;
-use crate::types::NodeId;
+use crate::error::CatalogError;
+use crate::key_messages::{KeyCallError, KeyReply, KeyRequest, RowCursor, send_key_request};
+use quorate_base::types::NodeId;
+use quorate_cluster::tables::ReplicationError;
 
 use super::handle::KeyRotation;
 
@@ -34,10 +32,7 @@ impl KeyRotation<'_> {
     }
 
     /// Executes a request on this node.
-    pub(in crate::catalog) fn serve_key_request(
-        &self,
-        request: KeyRequest,
-    ) -> BoxFuture<'_, KeyReply> {
+    pub(crate) fn serve_key_request(&self, request: KeyRequest) -> BoxFuture<'_, KeyReply> {
         let served = self.try_key_request(request);
         served
             .map(|reply| reply.unwrap_or_else(|error| KeyReply::Failed(error.to_string())))

@@ -2,25 +2,25 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::blob::ExtentRef;
-use crate::catalog::checksum::Checksum;
-use crate::catalog::encryption::Encryption;
-use crate::catalog::locks::ObjectLock;
-use crate::catalog::records::{ObjectRecord, ObjectSettings, PartMetadata};
-use crate::catalog::version_name::{VersionId, VersionName};
-use crate::causality::HybridTime;
-use crate::codec::{
+use crate::checksum::Checksum;
+use crate::encryption::Encryption;
+use crate::locks::ObjectLock;
+use crate::records::{ObjectRecord, ObjectSettings, PartMetadata};
+use crate::version_name::{VersionId, VersionName};
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::{
     Crc32c, Format, FormatError, MapField, decode_format, decode_message, map_fields, payload_of,
 };
-use crate::env::UnixMillis;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::registry::BucketRecord;
-use crate::registry::settings::StorageClass;
-use crate::replication::{InlineInfo, Record, TableId, Version, VersionOrder, era_of};
+use quorate_base::env::UnixMillis;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_blob::ExtentRef;
+use quorate_cluster::tables::{InlineInfo, Record, TableId, Version, VersionOrder, era_of};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::StorageClass;
 
 use super::outbox::{OUTBOX_FORMAT, Outbox, OutboxRow};
 use super::stamps::Stamps;
-use crate::types::{BucketId, ByteCount, Key, UploadId};
+use quorate_base::types::{BucketId, ByteCount, Key, UploadId};
 
 /// The location of an object's data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -167,7 +167,7 @@ impl StoredObject {
 
 /// The location of the current version's data, tags and locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::catalog) enum VersionLocation {
+pub(crate) enum VersionLocation {
     /// The object record itself.
     #[serde(rename = "h")]
     ObjectRecord,
@@ -181,21 +181,21 @@ pub(in crate::catalog) enum VersionLocation {
 pub(crate) struct VersionState {
     /// The name of the current version.
     #[serde(rename = "c")]
-    pub(in crate::catalog) name: VersionName,
+    pub(crate) name: VersionName,
     /// Whether the current version has the ID `null`.
     #[serde(rename = "n", default, skip_serializing_if = "is_false")]
-    pub(in crate::catalog) is_null: bool,
+    pub(crate) is_null: bool,
     #[serde(rename = "p")]
-    pub(in crate::catalog) location: VersionLocation,
+    pub(crate) location: VersionLocation,
     /// The noncurrent version that has the ID `null`, if any.
     #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::catalog) noncurrent_null: Option<VersionName>,
+    pub(crate) noncurrent_null: Option<VersionName>,
     /// The version that this write replaced and moved to its own row.
     #[serde(rename = "k", default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::catalog) replaced: Option<VersionName>,
+    pub(crate) replaced: Option<VersionName>,
     /// Whether rows of other versions may exist.
     #[serde(rename = "o", default, skip_serializing_if = "is_false")]
-    pub(in crate::catalog) has_others: bool,
+    pub(crate) has_others: bool,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes references")]
@@ -205,7 +205,7 @@ const fn is_false(flag: &bool) -> bool {
 
 impl VersionState {
     /// Returns the ID of the current version.
-    pub(in crate::catalog) const fn id(&self) -> VersionId {
+    pub(crate) const fn id(&self) -> VersionId {
         if self.is_null { VersionId::Null } else { VersionId::Named(self.name) }
     }
 }

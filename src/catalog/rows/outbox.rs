@@ -12,21 +12,21 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::version_name::VersionId;
-use crate::catalog::write_context::Requester;
-use crate::causality::HybridTime;
-use crate::env::UnixMillis;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::registry::BucketRecord;
-use crate::registry::settings::{EventKind, SubscriptionId};
-use crate::replication::Record;
+use crate::version_name::VersionId;
+use crate::write_context::Requester;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::UnixMillis;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_cluster::tables::Record;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{EventKind, SubscriptionId};
 
 use super::VersionName;
 use super::stamps::Stamps;
 
 /// The format number of a row that has an outbox. Older releases reject it instead of dropping the
 /// outbox.
-pub(in crate::catalog) const OUTBOX_FORMAT: u16 = 4;
+pub(crate) const OUTBOX_FORMAT: u16 = 4;
 /// The number of entries at which a writer must first move them to an overflow row.
 const ENTRIES_MAX: usize = 16;
 /// The number of permanent failures that a row remembers.
@@ -57,7 +57,7 @@ pub struct ChangeSummary {
 
 impl ChangeSummary {
     /// Returns a summary without object metadata.
-    pub(in crate::catalog) const fn bare(kind: EventKind, version: Option<VersionId>) -> Self {
+    pub(crate) const fn bare(kind: EventKind, version: Option<VersionId>) -> Self {
         Self { kind, version, size: 0, etag: String::new(), headers: Vec::new(), requester: None }
     }
 }
@@ -75,23 +75,23 @@ pub struct PendingChange {
 
 /// One entry of an outbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::catalog) struct Entry {
+pub(crate) struct Entry {
     #[serde(rename = "s")]
-    pub(in crate::catalog) sequencer: u64,
+    pub(crate) sequencer: u64,
     /// The time of the change. For an overflow marker, it is the time of the oldest change.
     #[serde(rename = "t")]
-    pub(in crate::catalog) time: UnixMillis,
+    pub(crate) time: UnixMillis,
     /// The subscriptions that have not acknowledged the entry.
     #[serde(rename = "p")]
-    pub(in crate::catalog) pending: Vec<SubscriptionId>,
+    pub(crate) pending: Vec<SubscriptionId>,
     /// The change, or `None` for an overflow marker.
     #[serde(rename = "c")]
-    pub(in crate::catalog) summary: Option<ChangeSummary>,
+    pub(crate) summary: Option<ChangeSummary>,
 }
 
 impl Entry {
     /// Returns the change, or `None` for an overflow marker.
-    pub(in crate::catalog) fn change(&self) -> Option<PendingChange> {
+    pub(crate) fn change(&self) -> Option<PendingChange> {
         let summary = self.summary.clone()?;
         Some(PendingChange { sequencer: self.sequencer, time: self.time, summary })
     }
@@ -99,11 +99,11 @@ impl Entry {
 
 /// A version that a target permanently rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::catalog) struct Failure {
+pub(crate) struct Failure {
     #[serde(rename = "p")]
-    pub(in crate::catalog) subscription: SubscriptionId,
+    pub(crate) subscription: SubscriptionId,
     #[serde(rename = "v")]
-    pub(in crate::catalog) version: Option<VersionId>,
+    pub(crate) version: Option<VersionId>,
 }
 
 /// The pending changes of one row.
@@ -111,46 +111,43 @@ pub(in crate::catalog) struct Failure {
 pub(crate) struct Outbox {
     /// The latest sequencer. It outlives the entries, so that sequencers never depend on clocks.
     #[serde(rename = "s")]
-    pub(in crate::catalog) sequencer: u64,
+    pub(crate) sequencer: u64,
     #[serde(rename = "e", default, skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::catalog) entries: Vec<Entry>,
+    pub(crate) entries: Vec<Entry>,
     #[serde(rename = "f", default, skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::catalog) failures: Vec<Failure>,
+    pub(crate) failures: Vec<Failure>,
     /// The stamps of the latest deletion of the unversioned object or of this version, if the
     /// bucket exchanges replicas.
     #[serde(rename = "d", default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::catalog) deleted: Option<Box<Stamps>>,
+    pub(crate) deleted: Option<Box<Stamps>>,
     /// The newest `null` version that was deleted or replaced, if the bucket exchanges replicas.
     #[serde(rename = "n", default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::catalog) null_floor: Option<VersionName>,
+    pub(crate) null_floor: Option<VersionName>,
 }
 
 impl Outbox {
     /// Returns whether an optional outbox has entries. Such a row must not be purged.
-    pub(in crate::catalog) fn has_entries(outbox: Option<&Self>) -> bool {
+    pub(crate) fn has_entries(outbox: Option<&Self>) -> bool {
         outbox.is_some_and(|outbox| !outbox.entries.is_empty())
     }
 
     /// Returns the form in which the outbox is stored, which is `None` if it was never used.
-    pub(in crate::catalog) fn stored(self) -> Option<Box<Self>> {
+    pub(crate) fn stored(self) -> Option<Box<Self>> {
         (self != Self::default()).then(|| Box::new(self))
     }
 
     /// Returns whether the entries must move to an overflow row before another is added.
-    pub(in crate::catalog) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.entries.len() >= ENTRIES_MAX
     }
 
     /// Iterates over the entries that `subscription` has not acknowledged, oldest first.
-    pub(in crate::catalog) fn pending(
-        &self,
-        subscription: SubscriptionId,
-    ) -> impl Iterator<Item = &Entry> {
+    pub(crate) fn pending(&self, subscription: SubscriptionId) -> impl Iterator<Item = &Entry> {
         self.entries.iter().filter(move |entry| entry.pending.contains(&subscription))
     }
 
     /// Returns whether a change of `version` may be pending for `subscription`.
-    pub(in crate::catalog) fn is_pending(
+    pub(crate) fn is_pending(
         &self,
         subscription: SubscriptionId,
         version: Option<VersionId>,
@@ -163,7 +160,7 @@ impl Outbox {
 
     /// Adds a change for the subscriptions in `pending`. `floor` is a lower bound for its
     /// sequencer: the start time of the request, which exceeds the sequencers of any purged row.
-    pub(in crate::catalog) fn push(
+    pub(crate) fn push(
         &mut self,
         (floor, time): (HybridTime, UnixMillis),
         pending: Vec<SubscriptionId>,
@@ -182,7 +179,7 @@ impl Outbox {
 
     /// Withdraws the unversioned changes of a subscription that needs only the latest state, except
     /// for the oldest one, which preserves the lag.
-    pub(in crate::catalog) fn coalesce(&mut self, subscription: SubscriptionId) {
+    pub(crate) fn coalesce(&mut self, subscription: SubscriptionId) {
         let is_unversioned = |entry: &&mut Entry| {
             entry.pending.contains(&subscription)
                 && entry.summary.as_ref().is_some_and(|summary| summary.version.is_none())
@@ -195,11 +192,7 @@ impl Outbox {
 
     /// Removes `subscription` from the entries up to the sequencer `through`. Returns whether
     /// anything changed.
-    pub(in crate::catalog) fn acknowledge(
-        &mut self,
-        subscription: SubscriptionId,
-        through: u64,
-    ) -> bool {
+    pub(crate) fn acknowledge(&mut self, subscription: SubscriptionId, through: u64) -> bool {
         let through = if is_planted(Mutation::AcknowledgeAllEntries) { u64::MAX } else { through };
         let is_pending = self.pending(subscription).any(|entry| entry.sequencer <= through);
         for entry in self.entries.iter_mut().filter(|entry| entry.sequencer <= through) {
@@ -210,7 +203,7 @@ impl Outbox {
     }
 
     /// Records a permanent failure, unless a later change of the same version is pending.
-    pub(in crate::catalog) fn record_failure(&mut self, failure: Failure) {
+    pub(crate) fn record_failure(&mut self, failure: Failure) {
         if !self.is_pending(failure.subscription, failure.version)
             && !self.failures.contains(&failure)
         {
@@ -221,7 +214,7 @@ impl Outbox {
 
     /// Replaces the entries up to the sequencer `through`, which overflow rows hold, with a marker.
     /// Returns whether anything changed.
-    pub(in crate::catalog) fn mark_overflow(&mut self, through: u64) -> bool {
+    pub(crate) fn mark_overflow(&mut self, through: u64) -> bool {
         let count = self.entries.iter().take_while(|entry| entry.sequencer <= through).count();
         if self.entries[..count].iter().all(|entry| entry.summary.is_none()) {
             return false;
@@ -237,7 +230,7 @@ impl Outbox {
 }
 
 /// A row that can have an outbox.
-pub(in crate::catalog) trait OutboxRow: Record {
+pub(crate) trait OutboxRow: Record {
     /// Returns a tombstone in the current epoch of `bucket`.
     fn blank(bucket: &BucketRecord) -> Self;
 

@@ -9,9 +9,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::causality::HybridTime;
-use crate::codec::Crc32c;
-use crate::env::mutation::{Mutation, is_planted};
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::Crc32c;
+use quorate_base::env::mutation::{Mutation, is_planted};
 
 use super::object::StoredObject;
 
@@ -20,18 +20,18 @@ use super::object::StoredObject;
 pub(crate) struct ChangeStamp {
     /// The term of the bucket's placement, or zero for a bucket without one.
     #[serde(rename = "e")]
-    pub(in crate::catalog) term: u64,
+    pub(crate) term: u64,
     /// The start time of the write, or a later time.
     #[serde(rename = "t")]
-    pub(in crate::catalog) time: HybridTime,
+    pub(crate) time: HybridTime,
     /// A random number that breaks ties between clusters.
     #[serde(rename = "s")]
-    pub(in crate::catalog) salt: u32,
+    pub(crate) salt: u32,
 }
 
 impl ChangeStamp {
     /// Returns this stamp, raised so that it exceeds `previous`.
-    pub(in crate::catalog) fn above(self, previous: Self) -> Self {
+    pub(crate) fn above(self, previous: Self) -> Self {
         if is_planted(Mutation::StampFromClock) {
             return self;
         }
@@ -50,24 +50,24 @@ pub(crate) struct Stamps {
     /// The stamp of the write that stored or deleted the data. It matters only for unversioned
     /// objects, because the name of a version identifies its data.
     #[serde(rename = "d")]
-    pub(in crate::catalog) data: ChangeStamp,
+    pub(crate) data: ChangeStamp,
     /// The stamp of the latest change of the tags, the ACL or the locks. It is zero if there was
     /// none.
     #[serde(rename = "m", default, skip_serializing_if = "ChangeStamp::is_zero")]
-    pub(in crate::catalog) metadata: ChangeStamp,
+    pub(crate) metadata: ChangeStamp,
     /// Whether bucket replication stored the object.
     #[serde(rename = "r", default, skip_serializing_if = "std::ops::Not::not")]
-    pub(in crate::catalog) is_replica: bool,
+    pub(crate) is_replica: bool,
 }
 
 impl Stamps {
     /// Returns the stamps of new data or of a deletion.
-    pub(in crate::catalog) fn of_data(data: ChangeStamp) -> Self {
+    pub(crate) fn of_data(data: ChangeStamp) -> Self {
         Self { data, ..Self::default() }
     }
 
     /// Returns the greater of the two stamps.
-    pub(in crate::catalog) fn latest(&self) -> ChangeStamp {
+    pub(crate) fn latest(&self) -> ChangeStamp {
         self.data.max(self.metadata)
     }
 }
@@ -75,7 +75,7 @@ impl Stamps {
 impl StoredObject {
     /// Returns the object's stamps. An object that was written while its bucket was not replicated
     /// derives them from the time `written`, of which metadata changes preserve the milliseconds.
-    pub(in crate::catalog) fn stamps_at(&self, written: HybridTime) -> Stamps {
+    pub(crate) fn stamps_at(&self, written: HybridTime) -> Stamps {
         self.stamps.as_deref().copied().unwrap_or_else(|| {
             let (time, salt) =
                 (HybridTime::from_millis(written.millis()), Crc32c::of(self.etag.as_bytes()).0);
@@ -84,7 +84,7 @@ impl StoredObject {
     }
 
     /// Returns whether bucket replication stored the object, which S3 reports as `REPLICA`.
-    pub(in crate::catalog) fn is_replica(&self) -> bool {
+    pub(crate) fn is_replica(&self) -> bool {
         self.stamps.as_ref().is_some_and(|stamps| stamps.is_replica)
     }
 }

@@ -8,16 +8,18 @@ use super::{
     AttemptProgress, BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState,
     VersionState,
 };
-use crate::blob::ExtentRef;
-use crate::catalog::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, split_by_compatibility};
-use crate::catalog::encryption::Encryption;
-use crate::catalog::locks::ObjectLock;
-use crate::catalog::records::{NewObject, ObjectSettings, PartMetadata};
-use crate::causality::{Actor, HybridTime, Stamp};
-use crate::codec::{Crc32c, Field, decode_format, decode_message, encode_format, encode_message};
-use crate::env::UnixMillis;
-use crate::replication::{Record, Version};
-use crate::types::{BucketId, ExtentId, Key, NodeId, OperationId, UploadId};
+use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, split_by_compatibility};
+use crate::encryption::Encryption;
+use crate::locks::ObjectLock;
+use crate::records::{NewObject, ObjectSettings, PartMetadata};
+use quorate_base::causality::{Actor, HybridTime, Stamp};
+use quorate_base::codec::{
+    Crc32c, Field, decode_format, decode_message, encode_format, encode_message,
+};
+use quorate_base::env::UnixMillis;
+use quorate_base::types::{BucketId, ExtentId, Key, NodeId, OperationId, UploadId};
+use quorate_blob::ExtentRef;
+use quorate_cluster::tables::{Record, Version};
 
 fn version(node: u8, time: u64) -> Version {
     let node = NodeId::from_bytes([node; 16]);
@@ -164,7 +166,7 @@ fn stored_object(body: BodyLocation) -> StoredObject {
         settings: ObjectSettings::default(),
         data_write: None,
         stamps: None,
-        class: crate::registry::settings::StorageClass::Standard,
+        class: quorate_registry::settings::StorageClass::Standard,
         encryption: None,
     }
 }

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::checksum::Checksum;
-use crate::catalog::encryption::Encryption;
-use crate::catalog::records::{NewObject, PartSummary, UploadSummary};
-use crate::cipher::Salt;
-use crate::codec::Format;
-use crate::env::UnixMillis;
-use crate::registry::BucketRecord;
-use crate::replication::{Record, TableId, Version, VersionOrder};
-use crate::types::{BucketId, Key, OperationId, UploadId};
+use crate::checksum::Checksum;
+use crate::encryption::Encryption;
+use crate::records::{NewObject, PartSummary, UploadSummary};
+use quorate_base::cipher::Salt;
+use quorate_base::codec::Format;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::{BucketId, Key, OperationId, UploadId};
+use quorate_cluster::tables::{Record, TableId, Version, VersionOrder};
+use quorate_registry::BucketRecord;
 
 use super::object::{BodyLocation, StoredObject};
 
@@ -144,7 +144,7 @@ impl Format for UploadRow {
 
 impl UploadRow {
     /// Creates a row for the bucket's current epoch, without a version.
-    pub(in crate::catalog) fn new(bucket: &BucketRecord, kind: UploadKind) -> Self {
+    pub(crate) fn new(bucket: &BucketRecord, kind: UploadKind) -> Self {
         let (version, conditional) = (Version::unminted(), BTreeMap::new());
         Self { version, bucket: bucket.id, bucket_epoch: bucket.epoch, kind, conditional }
     }

@@ -3,40 +3,36 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::encryption::Encryption;
-use crate::causality::HybridTime;
-use crate::codec::Format;
-use crate::registry::BucketRecord;
-use crate::replication::{Record, TableId, Version, VersionOrder};
-use crate::types::{BucketId, UploadId};
+use crate::encryption::Encryption;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::Format;
+use quorate_base::types::{BucketId, UploadId};
+use quorate_cluster::tables::{Record, TableId, Version, VersionOrder};
+use quorate_registry::BucketRecord;
 
 use super::object::{BodyLocation, ObjectRow, StoredObject, VersionState};
 use super::outbox::{OUTBOX_FORMAT, Outbox, OutboxRow};
 
 /// The contents of an object version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::catalog) struct VersionContents {
+pub(crate) struct VersionContents {
     /// The object, or `None` for a delete marker.
     #[serde(rename = "o")]
-    pub(in crate::catalog) object: Option<StoredObject>,
+    pub(crate) object: Option<StoredObject>,
     /// Whether the version has the ID `null`.
     #[serde(rename = "n")]
-    pub(in crate::catalog) is_null: bool,
+    pub(crate) is_null: bool,
     /// The time at which the version was written.
     #[serde(rename = "t")]
-    pub(in crate::catalog) written: HybridTime,
+    pub(crate) written: HybridTime,
     /// The inline data of a small object.
     #[serde(rename = "i", default, skip_serializing_if = "Bytes::is_empty")]
-    pub(in crate::catalog) inline: Bytes,
+    pub(crate) inline: Bytes,
 }
 
 impl VersionContents {
     /// Copies the version from an object record.
-    pub(in crate::catalog) fn of(
-        row: &ObjectRow,
-        version_state: &VersionState,
-        inline: Bytes,
-    ) -> Self {
+    pub(crate) fn of(row: &ObjectRow, version_state: &VersionState, inline: Bytes) -> Self {
         let (is_null, written) = (version_state.is_null, row.written());
         Self { object: row.object.clone(), is_null, written, inline }
     }
@@ -44,23 +40,23 @@ impl VersionContents {
 
 /// The row of a noncurrent version, or its tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::catalog) struct VersionRow {
+pub(crate) struct VersionRow {
     #[serde(rename = "v")]
-    pub(in crate::catalog) version: Version,
+    pub(crate) version: Version,
     #[serde(rename = "k")]
-    pub(in crate::catalog) bucket: BucketId,
+    pub(crate) bucket: BucketId,
     #[serde(rename = "q")]
-    pub(in crate::catalog) bucket_epoch: u64,
+    pub(crate) bucket_epoch: u64,
     /// The write that this row was copied from, as identified in the object record. For a
     /// tombstone, it is the write to which the deletion applied.
     #[serde(rename = "s")]
-    pub(in crate::catalog) source: VersionOrder,
+    pub(crate) source: VersionOrder,
     /// The version, or `None` if it was deleted.
     #[serde(rename = "o")]
-    pub(in crate::catalog) stored: Option<VersionContents>,
+    pub(crate) stored: Option<VersionContents>,
     /// The pending changes of this version, or those that overflowed from the object record.
     #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
-    pub(in crate::catalog) outbox: Option<Box<Outbox>>,
+    pub(crate) outbox: Option<Box<Outbox>>,
 }
 
 impl OutboxRow for VersionRow {
@@ -81,12 +77,12 @@ impl OutboxRow for VersionRow {
 
 impl VersionRow {
     /// Returns the object, or `None` for a delete marker or a deleted version.
-    pub(in crate::catalog) fn object(&self) -> Option<&StoredObject> {
+    pub(crate) fn object(&self) -> Option<&StoredObject> {
         self.stored.as_ref()?.object.as_ref()
     }
 
     /// Returns the upload from which the version was completed, if any.
-    pub(in crate::catalog) fn upload(&self) -> Option<UploadId> {
+    pub(crate) fn upload(&self) -> Option<UploadId> {
         self.stored.as_ref()?.object.as_ref()?.upload
     }
 }

@@ -1,29 +1,29 @@
 //! Transitions of a key's versioning state, which identifies the current version and the `null`
 //! version. This module performs no I/O.
 
-use crate::catalog::version_name::{VersionId, VersionName};
-use crate::causality::HybridTime;
-use crate::registry::Versioning;
+use crate::version_name::{VersionId, VersionName};
+use quorate_base::causality::HybridTime;
+use quorate_registry::Versioning;
 
 use super::object::{BodyLocation, ObjectRow, StoredObject, VersionLocation, VersionState};
 use super::version::VersionContents;
 
 /// A new version that is about to become current.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::catalog) struct PendingVersion {
+pub(crate) struct PendingVersion {
     /// A random number that makes the version's name unique.
-    pub(in crate::catalog) salt: u64,
+    pub(crate) salt: u64,
     /// The start time of the request, taken before its first byte was stored.
-    pub(in crate::catalog) started_at: HybridTime,
+    pub(crate) started_at: HybridTime,
     /// The order used by the previous attempt. A retry never uses a lower order.
-    pub(in crate::catalog) previous_order: u64,
+    pub(crate) previous_order: u64,
     /// The bucket's versioning mode, which determines whether the version gets an ID.
-    pub(in crate::catalog) versioning: Versioning,
+    pub(crate) versioning: Versioning,
 }
 
 impl VersionState {
     /// Returns the versioning state of an object record, or `None` for a tombstone.
-    pub(in crate::catalog) fn of(row: &ObjectRow) -> Option<Self> {
+    pub(crate) fn of(row: &ObjectRow) -> Option<Self> {
         let before_versions = Self {
             name: VersionName::FIRST,
             is_null: true,
@@ -36,12 +36,12 @@ impl VersionState {
     }
 
     /// Returns the name of the version with the ID `null`, if any.
-    pub(in crate::catalog) fn null(&self) -> Option<VersionName> {
+    pub(crate) fn null(&self) -> Option<VersionName> {
         if self.is_null { Some(self.name) } else { self.noncurrent_null }
     }
 
     /// Resolves a version ID to a version name.
-    pub(in crate::catalog) fn resolve(&self, id: VersionId) -> Option<VersionName> {
+    pub(crate) fn resolve(&self, id: VersionId) -> Option<VersionName> {
         match id {
             VersionId::Null => self.null(),
             // The `null` version cannot be addressed by its internal name.
@@ -51,22 +51,18 @@ impl VersionState {
 
     /// Returns the `null` version of this state if `next` no longer references it. That version's
     /// row, if any, is then garbage.
-    pub(in crate::catalog) fn null_dropped_by(&self, next: Option<&Self>) -> Option<VersionName> {
+    pub(crate) fn null_dropped_by(&self, next: Option<&Self>) -> Option<VersionName> {
         self.null().filter(|name| next.and_then(Self::null) != Some(*name))
     }
 
     /// Returns whether a version row is still valid. The row of a replaced `null` version is not.
-    pub(in crate::catalog) fn is_valid_row(
-        &self,
-        name: VersionName,
-        contents: &VersionContents,
-    ) -> bool {
+    pub(crate) fn is_valid_row(&self, name: VersionName, contents: &VersionContents) -> bool {
         !contents.is_null || self.null() == Some(name)
     }
 
     /// Returns the state after `entry` becomes current. `retained` is the previous version, if it
     /// was moved to its own row.
-    pub(in crate::catalog) fn after(
+    pub(crate) fn after(
         current: Option<&ObjectRow>,
         entry: &PendingVersion,
         retained: Option<VersionName>,
@@ -95,11 +91,7 @@ impl VersionState {
 
     /// Returns the state after an older version becomes current because the newer versions were
     /// deleted.
-    pub(in crate::catalog) fn reverted_to(
-        self,
-        name: VersionName,
-        contents: &VersionContents,
-    ) -> Self {
+    pub(crate) fn reverted_to(self, name: VersionName, contents: &VersionContents) -> Self {
         Self {
             name,
             is_null: contents.is_null,
@@ -114,7 +106,7 @@ impl VersionState {
 impl PendingVersion {
     /// Returns whether the current version must be copied to its own row before this version
     /// replaces it.
-    pub(in crate::catalog) fn must_retain(&self, before: &VersionState) -> bool {
+    pub(crate) fn must_retain(&self, before: &VersionState) -> bool {
         let replaces = self.versioning == Versioning::Suspended && before.is_null;
         before.location == VersionLocation::ObjectRecord && !replaces
     }
@@ -122,7 +114,7 @@ impl PendingVersion {
 
 /// Returns the summary that the object record stores while the current version is in its own row.
 /// It has all fields that listings show, but no data.
-pub(in crate::catalog) fn without_data(object: &StoredObject) -> StoredObject {
+pub(crate) fn without_data(object: &StoredObject) -> StoredObject {
     StoredObject { body: BodyLocation::Extents(Vec::new()), ..object.clone() }
 }
 
@@ -134,10 +126,10 @@ mod tests {
         ObjectRow, PendingVersion, VersionContents, VersionId, VersionLocation, VersionName,
         VersionState, Versioning,
     };
-    use crate::causality::HybridTime;
-    use crate::types::BucketId;
     use bytes::Bytes;
     use proptest::prelude::*;
+    use quorate_base::causality::HybridTime;
+    use quorate_base::types::BucketId;
 
     /// A model of one key: its object record and its version rows, oldest first.
     struct KeyModel {

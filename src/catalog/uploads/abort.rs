@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::row_keys::upload_row;
-use crate::catalog::rows::{AttemptProgress, UploadKind, UploadRow, UploadState};
-use crate::registry::BucketRecord;
-use crate::replication::{Outcome, ServiceLevel};
-use crate::types::{Key, UploadId};
+use crate::error::CatalogError;
+use crate::row_keys::upload_row;
+use crate::rows::{AttemptProgress, UploadKind, UploadRow, UploadState};
+use quorate_base::types::{Key, UploadId};
+use quorate_cluster::tables::{Outcome, ServiceLevel};
+use quorate_registry::BucketRecord;
 
 use super::handle::Uploads;
 

@@ -1,17 +1,17 @@
 //! Assembly of a multipart object. It validates the parts that the client lists and builds the
 //! object's metadata from them, without copying data.
 
-use crate::blob::ExtentRef;
-use crate::catalog::checksum::{Checksum, split_by_compatibility};
-use crate::catalog::condition::WriteCondition;
-use crate::catalog::encryption::{Encryption, MasterKeyRef};
-use crate::catalog::error::CatalogError;
-use crate::catalog::records::{NewObject, PartMetadata, PartSummary};
-use crate::catalog::rows::{BodyLocation, StoredObject};
-use crate::cipher::{Salt, WrappingKey};
-use crate::registry::BucketRecord;
-use crate::registry::settings::StorageAmount;
-use crate::types::{Key, UploadId};
+use crate::checksum::{Checksum, split_by_compatibility};
+use crate::condition::WriteCondition;
+use crate::encryption::{Encryption, MasterKeyRef};
+use crate::error::CatalogError;
+use crate::records::{NewObject, PartMetadata, PartSummary};
+use crate::rows::{BodyLocation, StoredObject};
+use quorate_base::cipher::{Salt, WrappingKey};
+use quorate_base::types::{Key, UploadId};
+use quorate_blob::ExtentRef;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::StorageAmount;
 
 use super::composite::multipart_etag;
 use super::handle::Uploads;

@@ -37,19 +37,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::object_record::{PutReceipt, RecordUpdate};
-use crate::catalog::objects::extent_write_params;
-use crate::catalog::records::{NewObject, ObjectRecord, UploadSummary};
-use crate::catalog::row_keys::upload_row;
-use crate::catalog::rows::{ObjectRow, StoredObject, UploadKind, UploadRow, UploadState};
-use crate::catalog::versions::earliest_version_time;
-use crate::causality::{HybridTime, Stamp};
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{UnixMillis, probe};
-use crate::registry::BucketRecord;
-use crate::replication::{HeldBy, Level, Outcome, Record, ServiceLevel, VersionOrder};
-use crate::types::{Key, UploadId};
+use crate::error::CatalogError;
+use crate::object_record::{PutReceipt, RecordUpdate};
+use crate::objects::extent_write_params;
+use crate::records::{NewObject, ObjectRecord, UploadSummary};
+use crate::row_keys::upload_row;
+use crate::rows::{ObjectRow, StoredObject, UploadKind, UploadRow, UploadState};
+use crate::versions::earliest_version_time;
+use quorate_base::causality::{HybridTime, Stamp};
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{UnixMillis, probe};
+use quorate_base::types::{Key, UploadId};
+use quorate_cluster::tables::{HeldBy, Level, Outcome, Record, ServiceLevel, VersionOrder};
+use quorate_registry::BucketRecord;
 
 use super::assembly::{CompletionRequest, check_same_parts};
 use super::current_record::CurrentRecord;
@@ -107,7 +107,7 @@ impl Uploads<'_> {
     /// - [`CatalogError::ChecksumMismatch`] if the checksum differs, or [`CatalogError::Refused`]
     ///   if it cannot be verified.
     /// - [`CatalogError::Unavailable`] if too few replicas respond.
-    /// - The errors of [`Catalog::put_object`](crate::catalog::Catalog::put_object) if the
+    /// - The errors of [`Catalog::put_object`](crate::Catalog::put_object) if the
     ///   precondition fails. The upload then stays open.
     pub async fn complete(
         self,
@@ -248,7 +248,7 @@ impl Uploads<'_> {
 
     /// Continues a completion after its first step. `written` is the row that this request wrote,
     /// or `None` if another request took the first step.
-    pub(in crate::catalog) async fn continue_completion(
+    pub(crate) async fn continue_completion(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -533,10 +533,7 @@ pub(super) fn unknown_outcome_error(upload: UploadId) -> CatalogError {
 }
 
 /// Returns whether the current object was created by this completion or by a retry of it.
-pub(in crate::catalog) fn is_same_completion(
-    current: Option<&ObjectRow>,
-    live: &StoredObject,
-) -> bool {
+pub(crate) fn is_same_completion(current: Option<&ObjectRow>, live: &StoredObject) -> bool {
     let object = current.and_then(|row| row.object.as_ref());
     object.is_some_and(|object| object.is_same_completion(live))
 }

@@ -5,9 +5,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::{checksum, checksum_combine};
 
-use crate::catalog::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
-use crate::catalog::records::PartMetadata;
-use crate::codec::Md5;
+use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
+use crate::records::PartMetadata;
+use quorate_base::codec::Md5;
 
 /// An error in combining the ETags or checksums of parts.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -90,7 +90,7 @@ pub(super) fn combined_checksum(
 
 /// Returns whether a client's expected value matches `found`. Like S3, it accepts a composite
 /// checksum with or without the `-<parts>` suffix.
-pub(in crate::catalog) fn matches_expected(found: &Checksum, expected: &str) -> bool {
+pub(crate) fn matches_expected(found: &Checksum, expected: &str) -> bool {
     let short = found.value.rsplit_once('-').filter(|_| found.kind == ChecksumKind::Composite);
     found.value == expected || short.is_some_and(|(sum, _)| sum == expected)
 }

@@ -23,20 +23,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::catalog::condition::WriteCondition;
-use crate::catalog::error::CatalogError;
-use crate::catalog::object_record::{PutReceipt, RecordUpdate};
-use crate::catalog::objects::extent_write_params;
-use crate::catalog::row_keys::upload_row;
-use crate::catalog::rows::{
-    AttemptProgress, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState,
-};
-use crate::catalog::versions::earliest_version_time;
-use crate::causality::HybridTime;
-use crate::env::probe;
-use crate::registry::BucketRecord;
-use crate::replication::{Outcome, RowKey};
-use crate::types::{Key, OperationId, UploadId};
+use crate::condition::WriteCondition;
+use crate::error::CatalogError;
+use crate::object_record::{PutReceipt, RecordUpdate};
+use crate::objects::extent_write_params;
+use crate::row_keys::upload_row;
+use crate::rows::{AttemptProgress, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState};
+use crate::versions::earliest_version_time;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::{log, probe};
+use quorate_base::types::{Key, OperationId, UploadId};
+use quorate_cluster::tables::{Outcome, RowKey};
+use quorate_registry::BucketRecord;
 
 use super::assembly::CompletionRequest;
 use super::completion::{UploadProperties, is_same_completion, unknown_outcome_error};
@@ -146,7 +144,7 @@ impl Uploads<'_> {
                 self.record_progress(bucket, &attempt, AttemptProgress::Failed).await
         {
             // A later abort will time out waiting for this attempt and report an unknown outcome.
-            tracing::debug!(%upload, %error, "failed to record the failure of a conditional completion");
+            log::debug!(%upload, %error, "failed to record the failure of a conditional completion");
         }
         result
     }

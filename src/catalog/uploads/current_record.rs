@@ -1,11 +1,11 @@
 //! Reads of the current object record under an upload's key, as needed by completions and aborts.
 
-use crate::catalog::error::CatalogError;
-use crate::causality::Stamp;
-use crate::env::UnixMillis;
-use crate::registry::BucketRecord;
-use crate::replication::{HeldBy, VersionOrder};
-use crate::types::{Key, UploadId};
+use crate::error::CatalogError;
+use quorate_base::causality::Stamp;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::{Key, UploadId};
+use quorate_cluster::tables::{HeldBy, VersionOrder};
+use quorate_registry::BucketRecord;
 
 use super::handle::Uploads;
 

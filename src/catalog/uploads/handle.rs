@@ -1,6 +1,6 @@
 //! The entry point to multipart uploads.
 
-use crate::catalog::service::Catalog;
+use crate::service::Catalog;
 
 /// Operations on multipart uploads. They use the catalog to store parts and to commit completed
 /// objects.

@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::records::{PartSummary, UploadSummary};
-use crate::catalog::row_keys::{after_upload, parse_upload_key, uploads_prefix};
-use crate::catalog::rows::UploadRow;
-use crate::catalog::segments::slices_of;
-use crate::codec::decode_format;
-use crate::registry::BucketRecord;
-use crate::replication::{ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId};
-use crate::ring::ShardSegment;
-use crate::types::{Key, UploadId};
+use crate::error::CatalogError;
+use crate::records::{PartSummary, UploadSummary};
+use crate::row_keys::{after_upload, parse_upload_key, uploads_prefix};
+use crate::rows::UploadRow;
+use crate::scan_ranges::slices_of;
+use quorate_base::codec::decode_format;
+use quorate_base::ring::ShardSegment;
+use quorate_base::types::{Key, UploadId};
+use quorate_cluster::tables::{ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId};
+use quorate_registry::BucketRecord;
 
 use super::handle::Uploads;
 
@@ -45,7 +45,7 @@ pub struct PartsPage {
 pub struct ListUploads {
     /// The prefix that listed keys must have.
     pub prefix: Bytes,
-    /// The delimiter that groups keys, as in [`ListObjects`](crate::catalog::ListObjects).
+    /// The delimiter that groups keys, as in [`ListObjects`](crate::ListObjects).
     pub delimiter: Option<Bytes>,
     /// The key after which the listing starts.
     pub after_key: Bytes,
@@ -104,7 +104,7 @@ impl Uploads<'_> {
     }
 
     /// Works like [`Uploads::list`], but only for `segment` if one is given.
-    pub(in crate::catalog) async fn list_in(
+    pub(crate) async fn list_in(
         self,
         bucket: &BucketRecord,
         segment: Option<&ShardSegment>,

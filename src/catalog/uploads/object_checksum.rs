@@ -4,9 +4,9 @@
 //!
 //! A checksum in a completion request is always verified or rejected, and never ignored.
 
-use crate::catalog::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
-use crate::catalog::error::CatalogError;
-use crate::catalog::records::PartMetadata;
+use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
+use crate::error::CatalogError;
+use crate::records::PartMetadata;
 
 use super::composite::{CompositeError, combined_checksum, matches_expected};
 
@@ -28,7 +28,7 @@ pub struct ExpectedChecksum {
 /// - [`CatalogError::Refused`] if the client expects a different type, or a checksum that cannot be
 ///   computed from the parts.
 /// - [`CatalogError::InvalidPart`] if a part has no checksum.
-pub(in crate::catalog) fn object_checksum(
+pub(crate) fn object_checksum(
     created_with: Option<(ChecksumAlgorithm, ChecksumKind)>,
     expected: Option<&ExpectedChecksum>,
     parts: &[PartMetadata],
@@ -136,9 +136,9 @@ fn check_kind(
 #[cfg(test)]
 mod tests {
     use super::{ExpectedChecksum, check_same_checksum, object_checksum};
-    use crate::catalog::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
-    use crate::catalog::error::CatalogError;
-    use crate::catalog::records::PartMetadata;
+    use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
+    use crate::error::CatalogError;
+    use crate::records::PartMetadata;
 
     const CRC32: ChecksumAlgorithm = ChecksumAlgorithm::Crc32;
     const SHA256: ChecksumAlgorithm = ChecksumAlgorithm::Sha256;

@@ -17,31 +17,31 @@
 
 use bytes::Bytes;
 
-use crate::catalog::body::BodySource;
-use crate::catalog::checksum::{Checksum, split_by_compatibility};
-use crate::catalog::encryption::Encryption;
-use crate::catalog::error::CatalogError;
-use crate::catalog::locks::ObjectLock;
-use crate::catalog::object_record::PutReceipt;
-use crate::catalog::objects::StoredBody;
-use crate::catalog::quota_ledger::QuotaReservation;
-use crate::catalog::records::{
+use crate::body::BodySource;
+use crate::checksum::{Checksum, split_by_compatibility};
+use crate::encryption::Encryption;
+use crate::error::CatalogError;
+use crate::locks::ObjectLock;
+use crate::object_record::PutReceipt;
+use crate::objects::StoredBody;
+use crate::quota_ledger::QuotaReservation;
+use crate::records::{
     LateKey, NewObject, ObjectRecord, ObjectSettings, PartSummary, UploadSummary,
 };
-use crate::catalog::row_keys::{after_part, part_number, part_row, parts_prefix, upload_row};
-use crate::catalog::rows::{BodyLocation, UploadKind, UploadRow, UploadState};
-use crate::catalog::service::ReplicationParams;
-use crate::catalog::site_access::check_client_write;
-use crate::catalog::versions::CLOCK_SKEW_MAX;
-use crate::causality::HybridTime;
-use crate::cipher::{Salt, WrappingKey};
-use crate::codec::decode_format;
-use crate::registry::settings::StorageAmount;
-use crate::registry::{BucketRecord, routing_of};
-use crate::replication::{
+use crate::row_keys::{after_part, part_number, part_row, parts_prefix, upload_row};
+use crate::rows::{BodyLocation, UploadKind, UploadRow, UploadState};
+use crate::service::ReplicationParams;
+use crate::site_access::check_client_write;
+use crate::versions::CLOCK_SKEW_MAX;
+use quorate_base::causality::HybridTime;
+use quorate_base::cipher::{Salt, WrappingKey};
+use quorate_base::codec::decode_format;
+use quorate_base::types::{Key, UploadId};
+use quorate_cluster::tables::{
     ReadDetail, RowKey, ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId,
 };
-use crate::types::{Key, UploadId};
+use quorate_registry::settings::StorageAmount;
+use quorate_registry::{BucketRecord, routing_of};
 
 use super::handle::Uploads;
 
@@ -72,11 +72,11 @@ impl From<u16> for NewPart {
 }
 
 /// A stored part.
-pub(in crate::catalog) struct StoredPart {
-    pub(in crate::catalog) summary: PartSummary,
-    pub(in crate::catalog) body: BodyLocation,
-    pub(in crate::catalog) salt: Option<Salt>,
-    pub(in crate::catalog) late_generation: Option<u32>,
+pub(crate) struct StoredPart {
+    pub(crate) summary: PartSummary,
+    pub(crate) body: BodyLocation,
+    pub(crate) salt: Option<Salt>,
+    pub(crate) late_generation: Option<u32>,
 }
 
 /// A part whose data is stored but whose row is not yet written.
@@ -120,7 +120,7 @@ impl Uploads<'_> {
     }
 
     /// Writes the row of an upload or a part. `started_at` is the start time of the request.
-    pub(in crate::catalog) async fn write_upload(
+    pub(crate) async fn write_upload(
         &self,
         bucket: &BucketRecord,
         row: &RowKey,
@@ -287,7 +287,7 @@ impl Uploads<'_> {
     }
 
     /// Returns up to `max` parts with numbers greater than `after`.
-    pub(in crate::catalog) async fn scan_parts(
+    pub(crate) async fn scan_parts(
         &self,
         bucket: &BucketRecord,
         key: &Key,

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use crate::causality::{Actor, Dot, HybridTime, Stamp};
-use crate::codec::{decode_format, encode_format};
-use crate::env::UnixMillis;
-use crate::registry::BucketRecord;
-use crate::replication::{Level, Record as _, Version};
-use crate::types::NodeId;
+use quorate_base::causality::{Actor, Dot, HybridTime, Stamp};
+use quorate_base::codec::{decode_format, encode_format};
+use quorate_base::env::UnixMillis;
+use quorate_base::types::NodeId;
+use quorate_cluster::tables::{Level, Record as _, Version};
+use quorate_registry::BucketRecord;
 
 use super::data_types::{decode_amount, member_of};
 use super::kv_row::KvRow;

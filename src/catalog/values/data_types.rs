@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::catalog::error::CatalogError;
+use crate::error::CatalogError;
 
 use super::write::KvWriteError;
 

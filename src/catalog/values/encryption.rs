@@ -4,13 +4,13 @@
 
 use bytes::Bytes;
 
-use crate::catalog::encryption_error::EncryptionError;
-use crate::catalog::error::CatalogError;
-use crate::catalog::object_keys::{cluster_key, require_encryption_support};
-use crate::cipher::{CannotDecrypt, Salt};
-use crate::codec::Crc32c;
-use crate::registry::{BucketRecord, KeyName, NamedKey};
-use crate::types::Key;
+use crate::encryption_error::EncryptionError;
+use crate::error::CatalogError;
+use crate::object_keys::{cluster_key, require_encryption_support};
+use quorate_base::cipher::{CannotDecrypt, Salt};
+use quorate_base::codec::Crc32c;
+use quorate_base::types::Key;
+use quorate_registry::{BucketRecord, KeyName, NamedKey};
 
 use super::handle::{KeyInBucket, KvStore};
 use super::value::KvValue;
@@ -69,7 +69,7 @@ impl KvStore<'_> {
 
     /// Re-encrypts a stored value under the current key generation. Returns whether the value used
     /// an earlier generation.
-    pub(in crate::catalog) fn rewrap_value(
+    pub(crate) fn rewrap_value(
         &self,
         bucket: &BucketRecord,
         key: &Key,

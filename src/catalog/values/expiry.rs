@@ -17,13 +17,13 @@ use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use prometheus::IntCounter;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::service::Catalog;
-use crate::env::{NextStep, Step, UnixMillis, Worker, metrics};
-use crate::registry::bucket_of;
-use crate::replication::{Change, Level, ReadDetail, ReplicationError, RowKey, TableId};
-use crate::store::{Batch, Family, KeyRange, Visit};
-use crate::types::Key;
+use crate::error::CatalogError;
+use crate::service::Catalog;
+use quorate_base::env::{NextStep, Step, UnixMillis, Worker, log, metrics};
+use quorate_base::types::Key;
+use quorate_cluster::tables::{Change, Level, ReadDetail, ReplicationError, RowKey, TableId};
+use quorate_registry::bucket_of;
+use quorate_store::{Batch, Family, KeyRange, Visit};
 
 use super::state::KeyRecord;
 use super::value::ATTRIBUTES_FORMAT;
@@ -71,7 +71,7 @@ fn parse_index_key(key: &[u8]) -> Option<(UnixMillis, RowKey)> {
 }
 
 /// Adds the index updates for a change of a key-value row to `batch`.
-pub(in crate::catalog) fn index_expiry(change: &Change<'_>, batch: &mut Batch) {
+pub(crate) fn index_expiry(change: &Change<'_>, batch: &mut Batch) {
     let before = change.before.and_then(|record| index_key(change.row, record));
     let after = index_key(change.row, change.after);
     if let Some(before) = before.filter(|before| Some(before) != after.as_ref()) {
@@ -99,7 +99,7 @@ impl Catalog {
             async move {
                 let result = reclaimer.step().await;
                 if let Err(error) = &result {
-                    tracing::debug!(%error, "failed to delete expired keys");
+                    log::debug!(%error, "failed to delete expired keys");
                 }
                 let pause = u64::from(reclaimer.catalog.coordinator.replica().pause_millis());
                 let pause =

@@ -1,10 +1,10 @@
 //! The entry point to the key-value store.
 
-use crate::catalog::service::Catalog;
-use crate::env::UnixMillis;
-use crate::registry::{BucketRecord, Registry};
-use crate::replication::Coordinator;
-use crate::types::Key;
+use crate::service::Catalog;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::Key;
+use quorate_cluster::tables::Coordinator;
+use quorate_registry::{BucketRecord, Registry};
 
 /// A key and its bucket.
 pub(super) type KeyInBucket<'a> = (&'a BucketRecord, &'a Key);

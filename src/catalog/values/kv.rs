@@ -6,15 +6,15 @@
 use bytes::Bytes;
 use tokio::sync::SemaphorePermit;
 
-use crate::catalog::error::CatalogError;
-use crate::causality::{CausalContext, Dot, Stamp};
-use crate::codec::Crc32c;
-use crate::env::UnixMillis;
-use crate::registry::BucketRecord;
-use crate::registry::settings::KvMode;
-use crate::replication::{Level, ServiceLevel};
-use crate::store::next_prefix;
-use crate::types::{ByteCount, Key};
+use crate::error::CatalogError;
+use quorate_base::causality::{CausalContext, Dot, Stamp};
+use quorate_base::codec::Crc32c;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::{ByteCount, Key};
+use quorate_cluster::tables::{Level, ServiceLevel};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::KvMode;
+use quorate_store::next_prefix;
 
 use super::handle::{KeyInBucket, KvStore};
 use super::listing::{KvListed, KvListing};
@@ -83,7 +83,7 @@ pub struct KvWriteReceipt {
 
 impl KvWriteReceipt {
     /// Returns the receipt for a write that left `own_items` items of its own in `state`.
-    pub(crate) fn of(state: &KvState, own_items: usize) -> Self {
+    pub fn of(state: &KvState, own_items: usize) -> Self {
         // If all other siblings are tombstones, the writer has nothing to read before its next write.
         let has_seen_all = state.items.len() <= own_items && state.undecryptable.is_none();
         Self {
@@ -279,19 +279,19 @@ mod tests {
 
     use bytes::Bytes;
 
-    use crate::catalog::service::Catalog;
-    use crate::catalog::values::{KvRow, KvValue};
-    use crate::causality::{Actor, CausalContext, HybridTime, Stamp};
-    use crate::codec::{decode_format, encode_format};
-    use crate::env::{Clock, OsClock, OsEntropy, TokioTasks};
-    use crate::membership::{DataDirectoryState, LayoutHolder};
-    use crate::replication::{
+    use crate::service::Catalog;
+    use crate::values::{KvRow, KvValue};
+    use quorate_base::causality::{Actor, CausalContext, HybridTime, Stamp};
+    use quorate_base::codec::{decode_format, encode_format};
+    use quorate_base::env::{Clock, OsClock, OsEntropy, TokioTasks};
+    use quorate_base::ring::Partition;
+    use quorate_base::types::{BucketId, NodeId};
+    use quorate_cluster::membership::{DataDirectoryState, LayoutHolder};
+    use quorate_cluster::tables::{
         Guard, LocalStatus, NodeContext, ReadDetail, Record, Replica, ReplicaParts,
         ReplicationError, RowKey, RowWrite, TableId, Version, WritePurpose,
     };
-    use crate::ring::Partition;
-    use crate::store::{Batch, CommitLimits, Family, MetaOptions, RocksMeta, Rows};
-    use crate::types::{BucketId, NodeId};
+    use quorate_store::{Batch, CommitLimits, Family, MetaOptions, RocksMeta, Rows};
 
     const PARTITION: Partition = Partition(3);
     const WATERMARK: HybridTime = HybridTime(50);

@@ -15,12 +15,12 @@ use prometheus::IntCounter;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use crate::causality::{CausalContext, Dot, HybridTime, Siblings, Stamp};
-use crate::codec::{Field, Format, decode_message};
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{UnixMillis, metrics, probe};
-use crate::replication::{Record, TableId, Version};
-use crate::types::BucketId;
+use quorate_base::causality::{CausalContext, Dot, HybridTime, Siblings, Stamp};
+use quorate_base::codec::{Field, Format, decode_message};
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{UnixMillis, metrics, probe};
+use quorate_base::types::BucketId;
+use quorate_cluster::tables::{Record, TableId, Version};
 
 use super::data_types::KV_SET_MEMBERS_MAX;
 use super::sibling_update::{SiblingUpdate, is_set_marker};
@@ -56,7 +56,7 @@ static SIBLINGS_CREATED: LazyLock<IntCounter> = LazyLock::new(|| {
 ///
 /// Only nodes without any state for the key can add more siblings. An example is a fallback node
 /// that takes a write while all replicas are unreachable. Their contribution is unbounded, so a row
-/// of any size must be transferable ([`call_large`](crate::net::call_large)). A row is always sent
+/// of any size must be transferable ([`call_large`](quorate_network::net::call_large)). A row is always sent
 /// in full, because the version vector of a partial row would cover writes whose successors are
 /// missing.
 pub(crate) const SIBLINGS_MAX: usize = 16;
@@ -367,11 +367,11 @@ mod tests {
     use bytes::Bytes;
     use proptest::prelude::*;
 
-    use crate::catalog::service::Catalog;
-    use crate::causality::{Actor, CausalContext, HybridTime, Stamp};
-    use crate::codec::{decode_format, encode_format};
-    use crate::replication::{Record, TableId, Version};
-    use crate::types::{BucketId, NodeId};
+    use crate::service::Catalog;
+    use quorate_base::causality::{Actor, CausalContext, HybridTime, Stamp};
+    use quorate_base::codec::{decode_format, encode_format};
+    use quorate_base::types::{BucketId, NodeId};
+    use quorate_cluster::tables::{Record, TableId, Version};
 
     const BUCKET: (BucketId, u64) = (BucketId::from_bytes([9; 16]), 1);
 

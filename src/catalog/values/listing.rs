@@ -9,21 +9,21 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 
-use crate::catalog::error::CatalogError;
-use crate::registry::settings::KvMode;
-use crate::registry::{BucketRecord, RegistryError, shards};
-use crate::replication::{
+use crate::error::CatalogError;
+use quorate_base::types::Key;
+use quorate_cluster::tables::{
     Level, ReadDetail, ScanEntry, ScanPage, ScanQuery, ScanVisibility, ServiceLevel, TableId,
 };
-use crate::store::next_prefix;
-use crate::types::Key;
+use quorate_registry::settings::KvMode;
+use quorate_registry::{BucketRecord, RegistryError, shards};
+use quorate_store::next_prefix;
 
 use super::handle::KvStore;
 use super::kv::KvScan;
 use super::state::{KeyRecord, KvState, KvSummary};
 
 /// The limit on the total size of the values in a page, in bytes.
-pub(crate) const KV_PAGE_BYTES_MAX: usize = 4 << 20;
+pub const KV_PAGE_BYTES_MAX: usize = 4 << 20;
 /// The maximum number of keys that a listing reads concurrently.
 const READS_MAX: usize = 8;
 /// The maximum number of scans that fill one page, unless the page is still empty.
@@ -31,18 +31,18 @@ const SCANS_MAX: usize = 9;
 
 /// A request for one page of keys.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KvListing {
+pub struct KvListing {
     /// The prefix, the delimiter, the lower bound and the page size.
-    pub(crate) scan: KvScan,
+    pub scan: KvScan,
     /// The upper bound, exclusive.
-    pub(crate) end: Option<Bytes>,
-    pub(crate) is_reversed: bool,
-    pub(crate) has_values: bool,
+    pub end: Option<Bytes>,
+    pub is_reversed: bool,
+    pub has_values: bool,
 }
 
 /// One entry of a listing.
 #[derive(Clone, Debug)]
-pub(crate) enum KvListed {
+pub enum KvListed {
     /// A key, with its state if values were requested.
     Key(Key, KvSummary, Option<Box<KvState>>),
     /// A common prefix, including the delimiter.
@@ -51,12 +51,12 @@ pub(crate) enum KvListed {
 
 /// One page of a listing.
 #[derive(Clone, Debug)]
-pub(crate) struct KvListedPage {
-    pub(crate) entries: Vec<KvListed>,
+pub struct KvListedPage {
+    pub entries: Vec<KvListed>,
     /// The bound for the next page, or `None` on the last page. It replaces the upper bound of a
     /// reversed listing, and the lower bound of any other listing.
-    pub(crate) next: Option<Bytes>,
-    pub(crate) served: ServiceLevel,
+    pub next: Option<Bytes>,
+    pub served: ServiceLevel,
 }
 
 impl KvListing {
@@ -235,13 +235,13 @@ impl KvStore<'_> {
         Ok(Some(KvListed::Key(key, summary, state)))
     }
 
-    /// Deletes a bucket like [`Registry::delete_bucket`](crate::registry::Registry::delete_bucket).
+    /// Deletes a bucket like [`Registry::delete_bucket`](quorate_registry::Registry::delete_bucket).
     /// Expired keys do not prevent the deletion.
     ///
     /// # Errors
     /// Returns the registry's error. If the bucket has keys, the error comes with a message that
     /// explains how to delete them, because S3 tools do not show them.
-    pub(crate) async fn delete_bucket(
+    pub async fn delete_bucket(
         self,
         bucket: &BucketRecord,
     ) -> Result<(), (RegistryError, Option<String>)> {

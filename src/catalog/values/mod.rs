@@ -32,7 +32,7 @@ pub use write::{KvChange, KvConditions, KvTags, KvWrite, KvWriteError};
 
 pub(super) use expiry::index_expiry;
 pub(super) use kv_row::KvRow;
-pub(crate) use listing::{KV_PAGE_BYTES_MAX, KvListed, KvListedPage, KvListing};
+pub use listing::{KV_PAGE_BYTES_MAX, KvListed, KvListedPage, KvListing};
 pub(super) use page_start::LastKeysQuery;
 pub(super) use register_row::RegisterRow;
 pub(super) use state::usage_of_row;

@@ -7,13 +7,13 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::messages::{CatalogReply, CatalogRequest};
-use crate::catalog::service::Catalog;
-use crate::registry::{BucketRecord, call_peer};
-use crate::replication::{LastKeys, Outcome, ReplicationError, ScanQuery, TableId};
-use crate::ring::ShardSegment;
-use crate::store::next_prefix;
+use crate::error::CatalogError;
+use crate::messages::{CatalogReply, CatalogRequest};
+use crate::service::Catalog;
+use quorate_base::ring::ShardSegment;
+use quorate_cluster::tables::{LastKeys, Outcome, ReplicationError, ScanQuery, TableId};
+use quorate_registry::{BucketRecord, call_peer};
+use quorate_store::next_prefix;
 
 use super::listing::{KV_PAGE_BYTES_MAX, KvListing};
 
@@ -22,7 +22,7 @@ const KEYS_MAX: usize = 2_000;
 
 /// A request for the last keys of a range within one segment.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::catalog) struct LastKeysQuery {
+pub(crate) struct LastKeysQuery {
     table: TableId,
     routing: Bytes,
     start: Bytes,
@@ -105,7 +105,7 @@ impl Catalog {
     }
 
     /// Reads the last keys of a range from the local replica.
-    pub(in crate::catalog) async fn local_last_keys(
+    pub(crate) async fn local_last_keys(
         &self,
         query: LastKeysQuery,
     ) -> Result<CatalogReply, CatalogError> {

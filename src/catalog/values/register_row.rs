@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::causality::{Actor, CausalContext, Dot, Stamp, VersionVector};
-use crate::codec::Format;
-use crate::env::UnixMillis;
-use crate::replication::{Record, TableId, Version};
-use crate::types::BucketId;
+use quorate_base::causality::{Actor, CausalContext, Dot, Stamp, VersionVector};
+use quorate_base::codec::Format;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::BucketId;
+use quorate_cluster::tables::{Record, TableId, Version};
 
 use super::state::LiveValue;
 use super::value::{ATTRIBUTES_FORMAT, KvValue};
@@ -113,12 +113,12 @@ impl Record for RegisterRow {
 #[cfg(test)]
 mod tests {
     use super::RegisterRow;
-    use crate::catalog::values::KvValue;
-    use crate::causality::HybridTime;
-    use crate::consensus::{Ballot, Lineage};
-    use crate::replication::{Record, Version};
-    use crate::types::{BucketId, NodeId};
+    use crate::values::KvValue;
     use bytes::Bytes;
+    use quorate_base::causality::HybridTime;
+    use quorate_base::consensus::{Ballot, Lineage};
+    use quorate_base::types::{BucketId, NodeId};
+    use quorate_cluster::tables::{Record, Version};
 
     fn ballot(time: u64, serial: u64) -> Ballot {
         let node = NodeId::from_bytes([2; 16]);

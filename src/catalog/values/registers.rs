@@ -10,18 +10,18 @@
 
 use bytes::Bytes;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::row_keys::register_row;
-use crate::catalog::service::Catalog;
-use crate::codec::{decode_format, encode_format};
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{UnixMillis, probe};
-use crate::registry::{BucketRecord, NamedKey};
-use crate::replication::{
+use crate::error::CatalogError;
+use crate::row_keys::register_row;
+use crate::service::Catalog;
+use quorate_base::codec::{decode_format, encode_format};
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{UnixMillis, probe};
+use quorate_base::types::Key;
+use quorate_cluster::tables::{
     ChangeOutcome, Level, NewRow, OperationKind, Outcome, PaxosOperation, PaxosReceipt, ReadDetail,
     ReplicationError, Resolution, RowToChange, ServiceLevel, era_of,
 };
-use crate::types::Key;
+use quorate_registry::{BucketRecord, NamedKey};
 
 use super::data_types::{
     check_members, decode_amount, decode_members, encode_amount, encode_members, incremented,

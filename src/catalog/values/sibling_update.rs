@@ -16,10 +16,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::causality::{Dot, Siblings};
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{UnixMillis, probe};
-use crate::replication::Version;
+use quorate_base::causality::{Dot, Siblings};
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{UnixMillis, probe};
+use quorate_cluster::tables::Version;
 
 use super::kv_row::{KvRow, KvSibling};
 use super::value::{KvType, KvValue};

@@ -12,18 +12,18 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::row_keys::kv_row;
-use crate::catalog::service::{ReplicationParams, read_row};
-use crate::causality::{CausalContext, Dot, HybridTime};
-use crate::codec::{decode_format, encode_format};
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{UnixMillis, probe};
-use crate::registry::{BucketRecord, NamedKey};
-use crate::replication::{
+use crate::error::CatalogError;
+use crate::row_keys::kv_row;
+use crate::service::{ReplicationParams, read_row};
+use quorate_base::causality::{CausalContext, Dot, HybridTime};
+use quorate_base::codec::{decode_format, encode_format};
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{UnixMillis, probe};
+use quorate_base::types::Key;
+use quorate_cluster::tables::{
     Level, NewWrite, Outcome, ReadDetail, Record as _, ReplicationError, ServiceLevel,
 };
-use crate::types::Key;
+use quorate_registry::{BucketRecord, NamedKey};
 
 use super::data_types::{check_members, decode_amount, encode_amount, incremented, member_of};
 use super::expiry::EXPIRED_KEYS;

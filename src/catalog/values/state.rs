@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::catalog::encryption_error::EncryptionError;
-use crate::catalog::error::CatalogError;
-use crate::causality::{CausalContext, Dot, Stamp};
-use crate::codec::{Crc32c, FormatError, decode_format, murmur128};
-use crate::env::UnixMillis;
-use crate::registry::BucketRecord;
-use crate::registry::settings::StorageAmount;
-use crate::replication::{Outcome, ServiceLevel, TableId};
-use crate::types::Key;
+use crate::encryption_error::EncryptionError;
+use crate::error::CatalogError;
+use quorate_base::causality::{CausalContext, Dot, Stamp};
+use quorate_base::codec::{Crc32c, FormatError, decode_format, murmur128};
+use quorate_base::env::UnixMillis;
+use quorate_base::types::Key;
+use quorate_cluster::tables::{Outcome, ServiceLevel, TableId};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::StorageAmount;
 
 use super::data_types::{decode_amount, decode_members, encode_members, member_of};
 use super::handle::KvStore;
@@ -124,11 +124,7 @@ pub(super) enum KeyRecord {
 }
 
 /// Returns the usage of a key-value row at `now`. A key counts as one object.
-pub(in crate::catalog) fn usage_of_row(
-    table: TableId,
-    row: &[u8],
-    now: UnixMillis,
-) -> StorageAmount {
+pub(crate) fn usage_of_row(table: TableId, row: &[u8], now: UnixMillis) -> StorageAmount {
     let summary = KeyRecord::decode(table, row).ok().and_then(|record| record.summary(now));
     summary.map(|summary| StorageAmount::one(summary.bytes)).unwrap_or_default()
 }

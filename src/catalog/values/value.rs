@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::cipher::WRAPPING_BYTES;
-use crate::codec::Crc32c;
-use crate::env::UnixMillis;
+use quorate_base::cipher::WRAPPING_BYTES;
+use quorate_base::codec::Crc32c;
+use quorate_base::env::UnixMillis;
 
 /// The format number of a row with an encrypted value.
 const ENCRYPTED_FORMAT: u16 = 2;

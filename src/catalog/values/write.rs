@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::quota_ledger::QuotaReservation;
-use crate::catalog::site_access::check_client_write;
-use crate::causality::CausalContext;
-use crate::env::UnixMillis;
-use crate::registry::BucketRecord;
-use crate::registry::settings::{KvMode, StorageAmount};
-use crate::replication::Level;
-use crate::types::Key;
+use crate::error::CatalogError;
+use crate::quota_ledger::QuotaReservation;
+use crate::site_access::check_client_write;
+use quorate_base::causality::CausalContext;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::Key;
+use quorate_cluster::tables::Level;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{KvMode, StorageAmount};
 
 use super::handle::KvStore;
 use super::kv::KvBase;

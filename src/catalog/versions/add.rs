@@ -6,29 +6,29 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::OwnedMutexGuard;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::object_record::{PutReceipt, RecordUpdate, UpdateRecordFn};
-use crate::catalog::row_keys::{object_row, upload_row};
-use crate::catalog::rows::{
+use crate::error::CatalogError;
+use crate::object_record::{PutReceipt, RecordUpdate, UpdateRecordFn};
+use crate::row_keys::{object_row, upload_row};
+use crate::rows::{
     ObjectRow, PendingVersion, StoredObject, UploadKind, UploadRow, UploadState, VersionContents,
     VersionName, VersionRow, VersionState,
 };
-use crate::catalog::service::{Catalog, ReplicationParams, RowRead};
-use crate::causality::HybridTime;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{Monotonic, probe};
-use crate::registry::BucketRecord;
-use crate::replication::ReadDetail;
-use crate::types::{Key, UploadId};
+use crate::service::{Catalog, ReplicationParams, RowRead};
+use quorate_base::causality::HybridTime;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{Monotonic, probe};
+use quorate_base::types::{Key, UploadId};
+use quorate_cluster::tables::ReadDetail;
+use quorate_registry::BucketRecord;
 
 use super::rows::{VersionUpdate, version_row};
 
 /// The current version as it was read, which is about to move to its own row.
-pub(in crate::catalog) struct OutgoingVersion<'a> {
-    pub(in crate::catalog) record: &'a ObjectRow,
-    pub(in crate::catalog) version_state: &'a VersionState,
+pub(crate) struct OutgoingVersion<'a> {
+    pub(crate) record: &'a ObjectRow,
+    pub(crate) version_state: &'a VersionState,
     /// The inline data of the object record.
-    pub(in crate::catalog) inline: Bytes,
+    pub(crate) inline: Bytes,
 }
 
 impl Catalog {
@@ -37,7 +37,7 @@ impl Catalog {
     /// # Errors
     /// Returns the error of `update`, [`CatalogError::Overtaken`] if the write keeps losing races,
     /// or an error if too few replicas respond.
-    pub(in crate::catalog) async fn add_version(
+    pub(crate) async fn add_version(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -73,7 +73,7 @@ impl Catalog {
     /// # Errors
     /// Returns [`CatalogError::SlowDown`] if the lock is not acquired by `deadline`. Nothing is
     /// changed.
-    pub(in crate::catalog) async fn lock_key(
+    pub(crate) async fn lock_key(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -141,7 +141,7 @@ impl Catalog {
 
     /// Copies the current version to its own row, unless that copy already exists. Returns the
     /// version's name, or `None` if the version was deleted.
-    pub(in crate::catalog) async fn store_version_row(
+    pub(crate) async fn store_version_row(
         &self,
         bucket: &BucketRecord,
         key: &Key,

@@ -5,25 +5,25 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::catalog::error::CatalogError;
-use crate::catalog::locks::ObjectLock;
-use crate::catalog::object_record::{PutReceipt, RecordUpdate};
-use crate::catalog::records::ObjectSettings;
-use crate::catalog::rows::{
+use crate::error::CatalogError;
+use crate::locks::ObjectLock;
+use crate::object_record::{PutReceipt, RecordUpdate};
+use crate::records::ObjectSettings;
+use crate::rows::{
     ObjectRow, StoredObject, VersionContents, VersionId, VersionLocation, VersionName, VersionRow,
     VersionState,
 };
-use crate::catalog::service::Catalog;
-use crate::causality::HybridTime;
-use crate::env::probe;
-use crate::registry::BucketRecord;
-use crate::replication::ReadDetail;
-use crate::types::Key;
+use crate::service::Catalog;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::probe;
+use quorate_base::types::Key;
+use quorate_cluster::tables::ReadDetail;
+use quorate_registry::BucketRecord;
 
 use super::rows::{VersionChange, VersionUpdate};
 
 /// A function that computes an updated object from the current object.
-pub(in crate::catalog) type UpdateObjectFn =
+pub(crate) type UpdateObjectFn =
     dyn Fn(&StoredObject) -> Result<StoredObject, CatalogError> + Send + Sync;
 
 /// A function that computes a version's new lock from its settings and its current lock.
@@ -37,7 +37,7 @@ impl Catalog {
     /// # Errors
     /// Returns the errors of [`Catalog::head_object`] and of `change`, or an error if too few
     /// replicas respond.
-    pub(in crate::catalog) async fn change_version(
+    pub(crate) async fn change_version(
         &self,
         bucket: &BucketRecord,
         key: &Key,

@@ -4,23 +4,21 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use crate::blob::ObjectName;
-use crate::catalog::error::CatalogError;
-use crate::catalog::rows::{
-    VersionName, VersionRow, parse_version_key, versions_of_key, versions_prefix,
-};
-use crate::catalog::segments::slices_of;
-use crate::catalog::service::ReplicationParams;
-use crate::codec::decode_format;
-use crate::registry::BucketRecord;
-use crate::replication::{Coordinator, ScanEntry, ScanQuery, ScanVisibility, TableId};
-use crate::ring::ShardSegment;
+use crate::error::CatalogError;
+use crate::rows::{VersionName, VersionRow, parse_version_key, versions_of_key, versions_prefix};
+use crate::scan_ranges::slices_of;
+use crate::service::ReplicationParams;
+use quorate_base::codec::decode_format;
+use quorate_base::ring::ShardSegment;
+use quorate_blob::ObjectName;
+use quorate_cluster::tables::{Coordinator, ScanEntry, ScanQuery, ScanVisibility, TableId};
+use quorate_registry::BucketRecord;
 
 /// The number of rows requested per scan of a single key.
 const PAGE_ROWS: usize = 64;
 
 /// A position in the table of noncurrent versions.
-pub(in crate::catalog) struct VersionCursor {
+pub(crate) struct VersionCursor {
     query: ScanQuery,
     /// The segment to which the cursor is restricted, if any.
     segment: Option<ShardSegment>,
@@ -28,12 +26,12 @@ pub(in crate::catalog) struct VersionCursor {
     from: Option<Bytes>,
     buffered: VecDeque<(Bytes, VersionRow)>,
     /// Whether any scan was degraded because a replica did not respond.
-    pub(in crate::catalog) is_degraded: bool,
+    pub(crate) is_degraded: bool,
 }
 
 impl VersionCursor {
     /// Creates a cursor positioned before the newest version of one key.
-    pub(in crate::catalog) fn of_key(object: &ObjectName, replication: ReplicationParams) -> Self {
+    pub(crate) fn of_key(object: &ObjectName, replication: ReplicationParams) -> Self {
         let prefix = versions_of_key(&object.sort);
         Self::new(vec![object.routing.clone()], prefix, replication, PAGE_ROWS)
     }
@@ -70,7 +68,7 @@ impl VersionCursor {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    pub(in crate::catalog) async fn next_of(
+    pub(crate) async fn next_of(
         &mut self,
         coordinator: &Coordinator,
         key: &[u8],

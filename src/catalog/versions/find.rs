@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::catalog::delivery_state::DeliveryState;
-use crate::catalog::error::CatalogError;
-use crate::catalog::origin::{OriginRead, OriginReader, import_of, is_vacant};
-use crate::catalog::records::ObjectRecord;
-use crate::catalog::row_keys::{object_name, object_row};
-use crate::catalog::rows::{
+use crate::delivery_state::DeliveryState;
+use crate::error::CatalogError;
+use crate::origin::{OriginRead, OriginReader, import_of, is_vacant};
+use crate::records::ObjectRecord;
+use crate::row_keys::{object_name, object_row};
+use crate::rows::{
     ObjectRow, StoredObject, VersionContents, VersionId, VersionLocation, VersionName, VersionState,
 };
-use crate::catalog::service::{Catalog, ReplicationParams};
-use crate::causality::HybridTime;
-use crate::env::UnixMillis;
-use crate::registry::BucketRecord;
-use crate::replication::{ReadDetail, ServiceLevel};
-use crate::types::{Key, UploadId};
+use crate::service::{Catalog, ReplicationParams};
+use quorate_base::causality::HybridTime;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::{Key, UploadId};
+use quorate_cluster::tables::{ReadDetail, ServiceLevel};
+use quorate_registry::BucketRecord;
 
 use super::cursor::VersionCursor;
 use super::rows::version_row;
@@ -28,11 +28,11 @@ const LOOKUPS_MAX: usize = 16;
 
 /// The assumed limit on how far ahead a node's clock was when the node created an upload or stored
 /// one of its parts.
-pub(in crate::catalog) const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3600);
+pub(crate) const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3600);
 
 /// Returns a lower bound on the time of any version completed from `upload`, derived from the
 /// timestamp in the upload ID.
-pub(in crate::catalog) fn earliest_version_time(upload: UploadId) -> HybridTime {
+pub(crate) fn earliest_version_time(upload: UploadId) -> HybridTime {
     let [a, b, c, d, e, f, ..] = *upload.as_bytes();
     let millis = u64::from_be_bytes([0, 0, a, b, c, d, e, f]);
     minus_clock_skew(HybridTime::from_millis(millis))
@@ -40,20 +40,20 @@ pub(in crate::catalog) fn earliest_version_time(upload: UploadId) -> HybridTime 
 
 /// Returns the earliest time that another node's clock may have shown when one node's clock showed
 /// `time`.
-pub(in crate::catalog) fn minus_clock_skew(time: HybridTime) -> HybridTime {
+pub(crate) fn minus_clock_skew(time: HybridTime) -> HybridTime {
     let skew = u64::try_from(CLOCK_SKEW_MAX.as_millis()).unwrap_or(u64::MAX);
     HybridTime::from_millis(time.millis().saturating_sub(skew))
 }
 
 /// The result of a version lookup.
-pub(in crate::catalog) struct FoundVersion {
-    pub(in crate::catalog) object: StoredObject,
+pub(crate) struct FoundVersion {
+    pub(crate) object: StoredObject,
     /// The inline data, if it was requested.
-    pub(in crate::catalog) inline: Bytes,
-    pub(in crate::catalog) served: ServiceLevel,
-    pub(in crate::catalog) delivery: DeliveryState,
+    pub(crate) inline: Bytes,
+    pub(crate) served: ServiceLevel,
+    pub(crate) delivery: DeliveryState,
     /// The source of the data, if the object is still in the origin of an import.
-    pub(in crate::catalog) origin: Option<OriginReader>,
+    pub(crate) origin: Option<OriginReader>,
     written: HybridTime,
     id: Option<VersionId>,
 }
@@ -68,7 +68,7 @@ enum OriginLookup {
 
 impl FoundVersion {
     /// Returns the version's metadata for the frontends.
-    pub(in crate::catalog) fn to_record(&self, key: &Key) -> ObjectRecord {
+    pub(crate) fn to_record(&self, key: &Key) -> ObjectRecord {
         let modified = UnixMillis(self.written.millis());
         ObjectRecord { version: self.id, ..self.object.to_record(key, modified) }
     }
@@ -80,7 +80,7 @@ impl Catalog {
     /// # Errors
     /// Returns [`CatalogError::NoSuchKey`], [`CatalogError::NoSuchVersion`] or
     /// [`CatalogError::DeleteMarker`].
-    pub(in crate::catalog) async fn find_version(
+    pub(crate) async fn find_version(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -183,7 +183,7 @@ impl Catalog {
 
     /// Returns the ID of the version that has the same upload and parts as `completed`. Returns
     /// `None` if there is no such version or the bucket is unversioned.
-    pub(in crate::catalog) async fn version_of_completion(
+    pub(crate) async fn version_of_completion(
         &self,
         bucket: &BucketRecord,
         key: &Key,

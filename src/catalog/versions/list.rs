@@ -3,26 +3,26 @@
 
 use bytes::Bytes;
 
-use crate::catalog::condition::WriteCondition;
-use crate::catalog::error::CatalogError;
-use crate::catalog::origin::{OriginEntry, OriginQuery, import_of};
-use crate::catalog::pagination::page_start;
-use crate::catalog::records::ObjectRecord;
-use crate::catalog::rows::{
+use crate::condition::WriteCondition;
+use crate::error::CatalogError;
+use crate::origin::{OriginEntry, OriginQuery, import_of};
+use crate::pagination::page_start;
+use crate::records::ObjectRecord;
+use crate::rows::{
     ObjectRow, VersionContents, VersionId, VersionLocation, VersionName, VersionState,
     versions_of_key,
 };
-use crate::catalog::segments::slices_of;
-use crate::catalog::service::Catalog;
-use crate::codec::decode_format;
-use crate::env::UnixMillis;
-use crate::registry::BucketRecord;
-use crate::registry::settings::lifecycle::VersionPosition;
-use crate::replication::{
+use crate::scan_ranges::slices_of;
+use crate::service::Catalog;
+use quorate_base::codec::decode_format;
+use quorate_base::env::UnixMillis;
+use quorate_base::ring::ShardSegment;
+use quorate_base::types::Key;
+use quorate_cluster::tables::{
     ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId, Version, VersionOrder,
 };
-use crate::ring::ShardSegment;
-use crate::types::Key;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::lifecycle::VersionPosition;
 
 use super::cursor::VersionCursor;
 use super::remove::DeletionRequest;
@@ -32,7 +32,7 @@ use super::remove::DeletionRequest;
 pub struct ListVersions {
     /// The prefix that listed keys must have.
     pub prefix: Bytes,
-    /// The delimiter that groups keys, as in [`ListObjects`](crate::catalog::ListObjects).
+    /// The delimiter that groups keys, as in [`ListObjects`](crate::ListObjects).
     pub delimiter: Option<Bytes>,
     /// The key or common prefix after which the listing starts.
     pub after_key: Bytes,
@@ -55,9 +55,9 @@ pub struct ListedVersion {
     /// Whether this version is a delete marker.
     pub is_marker: bool,
     /// The write of the object record that was listed. It is set only for the current version.
-    pub(in crate::catalog) record_write: Option<VersionOrder>,
+    pub(crate) record_write: Option<VersionOrder>,
     /// The internal name, after which the next page can start.
-    pub(in crate::catalog) name: VersionName,
+    pub(crate) name: VersionName,
 }
 
 impl ListedVersion {
@@ -184,7 +184,7 @@ impl Catalog {
     }
 
     /// Works like [`Catalog::list_versions`], but only for `segment` if one is given.
-    pub(in crate::catalog) async fn list_versions_in(
+    pub(crate) async fn list_versions_in(
         &self,
         bucket: &BucketRecord,
         segment: Option<&ShardSegment>,

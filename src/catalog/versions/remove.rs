@@ -4,25 +4,25 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::catalog::change_recorder::Effect;
-use crate::catalog::condition::WriteCondition;
-use crate::catalog::error::CatalogError;
-use crate::catalog::locks::Bypass;
-use crate::catalog::object_record::RecordUpdate;
-use crate::catalog::row_keys::{object_name, object_row, upload_row};
-use crate::catalog::rows::{
+use crate::change_recorder::Effect;
+use crate::condition::WriteCondition;
+use crate::error::CatalogError;
+use crate::locks::Bypass;
+use crate::object_record::RecordUpdate;
+use crate::row_keys::{object_name, object_row, upload_row};
+use crate::rows::{
     ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionContents, VersionId,
     VersionLocation, VersionName, VersionRow, VersionState, without_data,
 };
-use crate::catalog::service::{Catalog, ReplicationParams};
-use crate::causality::HybridTime;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::{UnixMillis, probe};
-use crate::registry::BucketRecord;
-use crate::registry::settings::lifecycle::VersionPosition;
-use crate::registry::settings::{ChangeSource, Purpose};
-use crate::replication::{ReadDetail, ServiceLevel, VersionOrder};
-use crate::types::{Key, UploadId};
+use crate::service::{Catalog, ReplicationParams};
+use quorate_base::causality::HybridTime;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{UnixMillis, probe};
+use quorate_base::types::{Key, UploadId};
+use quorate_cluster::tables::{ReadDetail, ServiceLevel, VersionOrder};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::lifecycle::VersionPosition;
+use quorate_registry::settings::{ChangeSource, Purpose};
 
 use super::cursor::VersionCursor;
 use super::rows::{VersionChange, VersionUpdate, version_row};
@@ -76,7 +76,7 @@ impl Catalog {
     /// # Errors
     /// Returns [`CatalogError::Locked`], [`CatalogError::ConditionFailed`], or an error if too few
     /// replicas respond.
-    pub(in crate::catalog) async fn remove_version(
+    pub(crate) async fn remove_version(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -119,7 +119,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if the cluster has no layout yet.
-    pub(crate) fn time_for_locks(&self) -> Result<UnixMillis, CatalogError> {
+    pub fn time_for_locks(&self) -> Result<UnixMillis, CatalogError> {
         let context = self.coordinator.site();
         let is_alone = self.coordinator.layout()?.members().len() < 2;
         let is_known = is_alone || context.clocks.is_heard(context.clock.monotonic());
@@ -233,7 +233,7 @@ impl Catalog {
     /// Returns whether a version survived its tombstone. That happens if its tags or locks were
     /// changed concurrently, because the tombstone applies only to the earlier write. A newer write
     /// may also have moved the surviving version to its own row in the meantime.
-    pub(in crate::catalog) async fn still_exists(
+    pub(crate) async fn still_exists(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -252,7 +252,7 @@ impl Catalog {
 
     /// Marks an object's upload as completed, in case the completing gateway crashed before doing
     /// so.
-    pub(in crate::catalog) async fn mark_upload_completed(
+    pub(crate) async fn mark_upload_completed(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -316,7 +316,7 @@ impl Catalog {
     }
 
     /// Promotes the newest remaining version if the current version has been deleted.
-    pub(in crate::catalog) async fn finish_current_deletion(
+    pub(crate) async fn finish_current_deletion(
         &self,
         bucket: &BucketRecord,
         key: &Key,

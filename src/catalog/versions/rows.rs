@@ -4,26 +4,26 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::catalog::change_recorder::ChangeRecorder;
-use crate::catalog::error::CatalogError;
-use crate::catalog::row_keys::{object_name, object_row};
-use crate::catalog::rows::{
+use crate::change_recorder::ChangeRecorder;
+use crate::error::CatalogError;
+use crate::row_keys::{object_name, object_row};
+use crate::rows::{
     ObjectRow, OutboxRow, StoredObject, VersionContents, VersionId, VersionName, VersionRow,
     VersionState, version_row_of,
 };
-use crate::catalog::service::{Catalog, ReplicationParams};
-use crate::causality::HybridTime;
-use crate::registry::BucketRecord;
-use crate::replication::{NewRow, ReadDetail, RowKey, RowToChange, VersionOrder, era_of};
-use crate::types::Key;
+use crate::service::{Catalog, ReplicationParams};
+use quorate_base::causality::HybridTime;
+use quorate_base::types::Key;
+use quorate_cluster::tables::{NewRow, ReadDetail, RowKey, RowToChange, VersionOrder, era_of};
+use quorate_registry::BucketRecord;
 
 /// The new contents of a version row.
 #[derive(Clone, Debug)]
-pub(in crate::catalog) struct VersionUpdate {
+pub(crate) struct VersionUpdate {
     /// The new value of [`VersionRow::source`].
-    pub(in crate::catalog) source: VersionOrder,
+    pub(crate) source: VersionOrder,
     /// The new value of [`VersionRow::stored`].
-    pub(in crate::catalog) stored: Option<VersionContents>,
+    pub(crate) stored: Option<VersionContents>,
 }
 
 /// A function that computes the new contents of a version row, or rejects the update.
@@ -49,11 +49,7 @@ struct Recording {
 }
 
 /// Returns the row key of a version of `key`.
-pub(in crate::catalog) fn version_row(
-    bucket: &BucketRecord,
-    key: &Key,
-    name: VersionName,
-) -> RowKey {
+pub(crate) fn version_row(bucket: &BucketRecord, key: &Key, name: VersionName) -> RowKey {
     version_row_of(&object_name(&object_row(bucket, key)), name)
 }
 
@@ -64,7 +60,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns the error of `update`, or an error if too few replicas respond.
-    pub(in crate::catalog) async fn update_version_row(
+    pub(crate) async fn update_version_row(
         &self,
         bucket: &BucketRecord,
         row: &RowKey,
@@ -136,7 +132,7 @@ impl Catalog {
     }
 
     /// Reads a version from its row. Returns `None` if the version was deleted or has no row.
-    pub(in crate::catalog) async fn read_version_row(
+    pub(crate) async fn read_version_row(
         &self,
         bucket: &BucketRecord,
         row: &RowKey,

@@ -10,10 +10,10 @@ use http_body_util::BodyExt;
 
 use crate::cli::endpoints::EndpointPool;
 use crate::cli::signing::SigningArgs;
-use crate::client::{
+use quorate_base::env::{Clock, OsClock, timeout_at};
+use quorate_network::client::{
     Client, ClientRequest, Condition, Endpoint, HttpResponse, TransportError, target,
 };
-use crate::env::{Clock, OsClock, timeout_at};
 
 use super::Api;
 use super::content::{Content, ContentBody};

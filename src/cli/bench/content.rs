@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use bytes::{Bytes, BytesMut};
 use http_body::{Body, Frame, SizeHint};
 
-use crate::codec::Md5;
+use quorate_base::codec::Md5;
 
 /// Size in bytes of each frame of a request body.
 const FRAME_BYTES: u64 = 256 << 10;

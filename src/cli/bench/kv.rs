@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use crate::cli::bucket::KvModeArg;
-use crate::client::{ClientRequest, HttpResponse, target};
+use quorate_network::client::{ClientRequest, HttpResponse, target};
 
 use super::client::{BenchClient, Failure, Transferred};
 use super::content::{Content, ContentBody};

@@ -10,9 +10,9 @@ use anyhow::bail;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use crate::client::Condition;
-use crate::env::{Clock, Monotonic, OsClock, TaskHandle, Tasks, TokioTasks};
-use crate::types::{ByteCount, counted};
+use quorate_base::env::{Clock, Monotonic, OsClock, TaskHandle, Tasks, TokioTasks};
+use quorate_base::types::{ByteCount, counted};
+use quorate_network::client::Condition;
 
 use super::client::{BenchClient, Failure, Transferred};
 use super::content::{Content, mix};

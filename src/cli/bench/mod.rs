@@ -26,8 +26,8 @@ use anyhow::bail;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
-use crate::env::{OsClock, TokioTasks};
-use crate::types::ByteCount;
+use quorate_base::env::{OsClock, TokioTasks};
+use quorate_base::types::ByteCount;
 
 use super::OutputFormat;
 use super::bucket::KvModeArg;
@@ -73,7 +73,7 @@ pub(super) struct BenchArgs {
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     concurrency: u32,
     /// Duration of the measurement, such as 10s or 5m
-    #[arg(long, default_value = "10s", value_parser = crate::node::config::parse_duration)]
+    #[arg(long, default_value = "10s", value_parser = quorate_node::config::parse_duration)]
     duration: Duration,
     /// Prefix of the object keys
     #[arg(long, default_value = "bench/")]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::cli::table::Table;
-use crate::types::ByteCount;
+use quorate_base::types::ByteCount;
 
 use super::load::RunResults;
 use super::stats::Latencies;

@@ -17,8 +17,8 @@ use tokio::sync::Semaphore;
 use super::{BenchArgs, run};
 use crate::cli::OutputFormat;
 use crate::cli::report::Exit;
-use crate::env::{OsClock, TokioTasks};
-use crate::http::{Environment, Limits, Listener, Server};
+use quorate_base::env::{OsClock, TokioTasks};
+use quorate_network::http::{Environment, Limits, Listener, Server};
 
 /// Behavior of the mock bucket.
 #[derive(Clone, Copy, PartialEq)]

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, bail};
 
-use crate::types::ByteCount;
+use quorate_base::types::ByteCount;
 
 /// Clock ticks per second in `/proc/PID/stat` (`USER_HZ`). The value is 100 on every Linux
 /// architecture that Quorate supports, regardless of the kernel's tick rate.
@@ -77,7 +77,7 @@ fn rss_max(status: &str) -> Option<ByteCount> {
 #[cfg(test)]
 mod tests {
     use super::{Usage, cpu_ticks, rss_max};
-    use crate::types::ByteCount;
+    use quorate_base::types::ByteCount;
 
     #[test]
     fn process_name_may_contain_parentheses() {

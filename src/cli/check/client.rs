@@ -11,8 +11,10 @@ use parking_lot::Mutex;
 
 use crate::cli::endpoints::EndpointPool;
 use crate::cli::signing::SigningArgs;
-use crate::client::{Client, ClientRequest, Condition, HttpResponse, TransportError, target};
-use crate::env::{Clock, Entropy, Monotonic, OsClock, OsEntropy};
+use quorate_base::env::{Clock, Entropy, Monotonic, OsClock, OsEntropy};
+use quorate_network::client::{
+    Client, ClientRequest, Condition, HttpResponse, TransportError, target,
+};
 
 /// Upper bound of the first retry delay, in milliseconds. The bound doubles with each retry, up to
 /// `MAX_BACKOFF_MS`.

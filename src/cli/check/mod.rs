@@ -23,9 +23,9 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use crate::env::{Entropy, OsEntropy};
-use crate::store::raise_descriptor_limit;
-use crate::types::with_causes;
+use quorate_base::env::{Entropy, OsEntropy};
+use quorate_base::types::with_causes;
+use quorate_store::raise_descriptor_limit;
 
 use super::OutputFormat;
 use super::report::{Exit, Report};

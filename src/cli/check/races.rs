@@ -5,8 +5,8 @@ use std::cell::Cell;
 
 use futures_util::future::join_all;
 
-use crate::client::Condition;
-use crate::types::with_causes;
+use quorate_base::types::with_causes;
+use quorate_network::client::Condition;
 
 use super::client::{CheckClient, WriteOutcome};
 use super::finding::{CheckFailure, CheckResult, Finding, Requirement, Verdict, conclude};

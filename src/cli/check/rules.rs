@@ -3,8 +3,8 @@
 //! Requests rotate through the endpoints, so each condition is evaluated against data written
 //! through another endpoint.
 
-use crate::client::Condition;
-use crate::types::with_causes;
+use quorate_base::types::with_causes;
+use quorate_network::client::Condition;
 
 use super::client::{CheckClient, Object, WriteOutcome};
 use super::finding::{CheckFailure, CheckResult, Finding, Requirement, Verdict, conclude};

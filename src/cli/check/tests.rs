@@ -19,8 +19,8 @@ use tokio::sync::Semaphore;
 use super::{CheckCommand, run};
 use crate::cli::OutputFormat;
 use crate::cli::report::Exit;
-use crate::env::{Clock, OsClock, TokioTasks};
-use crate::http::{Environment, Limits, Listener, Server};
+use quorate_base::env::{Clock, OsClock, TokioTasks};
+use quorate_network::http::{Environment, Limits, Listener, Server};
 
 /// Handling of conditions by the mock store.
 #[derive(Clone, Copy, PartialEq)]

@@ -23,7 +23,7 @@ use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use serde::Serialize;
 
-use crate::admin::{AccountInfo, IamImportReport, ImportedKind, RejectedEntity};
+use quorate_admin::admin_api::{AccountInfo, IamImportReport, ImportedKind, RejectedEntity};
 
 use super::OutputFormat;
 use super::client::AdminClient;

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::admin::{
+use quorate_admin::admin_api::{
     IamImportRequest, ImportedGroup, ImportedKey, ImportedKind, ImportedPolicy, ImportedUser,
     RejectedEntity,
 };
-use crate::auth::dates;
-use crate::minio_admin::is_blank_policy;
+use quorate_admin::minio_admin::is_blank_policy;
+use quorate_network::signature::dates;
 
 use super::export::{Export, Mapping, ServiceAccount, Status};
 use super::noun;

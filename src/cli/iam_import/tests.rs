@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use zip::write::SimpleFileOptions;
 use zip::{CompressionMethod, ZipWriter};
 
-use crate::admin::{ImportedKind, RejectedEntity};
+use quorate_admin::admin_api::{ImportedKind, RejectedEntity};
 
 use super::export::{Export, FILE_BYTES_MAX};
 use super::plan::Plan;

@@ -7,14 +7,14 @@ use clap::{Args, Subcommand};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::admin::{
+use crate::cli::report::Report;
+use crate::cli::table::{Table, format_time};
+use quorate_admin::admin_api::{
     AccessKeyCreated, AccessKeyInfo, AccessKeyStatus, CreateAccessKeyRequest, SetAccessKeyRequest,
     UserInfo,
 };
-use crate::cli::report::Report;
-use crate::cli::table::{Table, format_time};
-use crate::env::{Clock, OsClock, UnixMillis};
-use crate::node::config::parse_duration;
+use quorate_base::env::{Clock, OsClock, UnixMillis};
+use quorate_node::config::parse_duration;
 
 use super::document::read_policy;
 use super::{AccountClient, Force, Resource, printable, render_document, render_fields};
@@ -265,7 +265,7 @@ impl Resource for AccessKeyInfo {
 #[cfg(test)]
 mod tests {
     use super::parse_expiry;
-    use crate::env::UnixMillis;
+    use quorate_base::env::UnixMillis;
 
     #[test]
     fn expiry_is_a_duration_a_time_or_never() {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use crate::admin::{InlinePolicy, PoliciesInfo, PolicyChanges};
+use quorate_admin::admin_api::{InlinePolicy, PoliciesInfo, PolicyChanges};
 
 use super::document::read_policy;
 use super::{printable, render_document};

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, ensure};
 
-use crate::types::decode_text;
+use quorate_base::types::decode_text;
 
 /// Maximum size of a policy file, in bytes. The server enforces a lower limit for each policy type.
 const FILE_BYTES_MAX: u64 = 256 << 10;

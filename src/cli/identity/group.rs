@@ -2,9 +2,9 @@
 
 use clap::Subcommand;
 
-use crate::admin::{CreateGroupRequest, GroupInfo, SetGroupRequest};
 use crate::cli::report::Report;
 use crate::cli::table::{Table, format_time};
+use quorate_admin::admin_api::{CreateGroupRequest, GroupInfo, SetGroupRequest};
 
 use super::bindings::{BindingCommand, policy_names, render_inline};
 use super::{AccountClient, Force, Resource, printable, render_fields};

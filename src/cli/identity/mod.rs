@@ -14,7 +14,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::client::encode_component;
+use quorate_network::client::encode_component;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -92,7 +92,7 @@ struct AccountClient<'a> {
 
 impl AccountClient<'_> {
     fn collection<R: Resource>(&self) -> String {
-        let account = self.account.as_deref().unwrap_or(crate::admin::DEFAULT_ACCOUNT);
+        let account = self.account.as_deref().unwrap_or(quorate_admin::admin_api::DEFAULT_ACCOUNT);
         format!("/v1/accounts/{}/{}", encode_component(account), R::COLLECTION)
     }
 

@@ -5,9 +5,11 @@ use std::path::PathBuf;
 use anyhow::Context;
 use clap::Subcommand;
 
-use crate::admin::{CreatePolicyRequest, PolicyInfo, PolicyVersionInfo, SetPolicyRequest};
 use crate::cli::report::Report;
 use crate::cli::table::{Table, format_time};
+use quorate_admin::admin_api::{
+    CreatePolicyRequest, PolicyInfo, PolicyVersionInfo, SetPolicyRequest,
+};
 
 use super::document::read_policy;
 use super::{

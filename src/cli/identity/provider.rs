@@ -2,9 +2,9 @@
 
 use clap::Subcommand;
 
-use crate::admin::{CreateProviderRequest, ProviderInfo, SetProviderRequest};
 use crate::cli::report::Report;
 use crate::cli::table::{Table, format_time};
+use quorate_admin::admin_api::{CreateProviderRequest, ProviderInfo, SetProviderRequest};
 
 use super::{AccountClient, Force, Resource, printable, render_fields};
 

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use crate::admin::{CreateRoleRequest, RoleInfo, SetRoleRequest};
 use crate::cli::report::Report;
 use crate::cli::table::{Table, format_duration, format_time};
-use crate::node::config::parse_duration;
+use quorate_admin::admin_api::{CreateRoleRequest, RoleInfo, SetRoleRequest};
+use quorate_node::config::parse_duration;
 
 use super::bindings::{BindingCommand, policy_names, render_inline};
 use super::document::read_policy;

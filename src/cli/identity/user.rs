@@ -2,9 +2,9 @@
 
 use clap::Subcommand;
 
-use crate::admin::{AccessKeyInfo, CreateUserRequest, SetUserRequest, UserInfo};
 use crate::cli::report::Report;
 use crate::cli::table::{Table, format_time};
+use quorate_admin::admin_api::{AccessKeyInfo, CreateUserRequest, SetUserRequest, UserInfo};
 
 use super::access_key::{self, AccessKeyCommand};
 use super::bindings::{BindingCommand, policy_names, render_inline};

@@ -13,8 +13,8 @@ use crate::cli::client::{transport_error, unknown_outcome_note};
 use crate::cli::endpoints::EndpointPool;
 use crate::cli::signing::SigningArgs;
 use crate::cli::value_parsers;
-use crate::client::{Client, ClientRequest, HttpResponse, KvPrecondition, target};
-use crate::env::OsClock;
+use quorate_base::env::OsClock;
+use quorate_network::client::{Client, ClientRequest, HttpResponse, KvPrecondition, target};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 

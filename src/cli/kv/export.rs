@@ -17,10 +17,10 @@ use serde_json::json;
 
 use crate::cli::OutputFormat;
 use crate::cli::report::Report;
-use crate::client::KvPrecondition;
-use crate::env::{Clock as _, OsClock};
-use crate::replication::Level;
-use crate::types::counted;
+use quorate_base::env::{Clock as _, OsClock};
+use quorate_base::types::counted;
+use quorate_cluster::tables::Level;
+use quorate_network::client::KvPrecondition;
 
 use super::client::{ClientArgs, KvApiError, KvClient, KvRequest};
 use super::records::{MergedType, Record, Sibling};

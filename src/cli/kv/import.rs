@@ -20,9 +20,9 @@ use serde_json::{Value as Json, json};
 
 use crate::cli::OutputFormat;
 use crate::cli::report::{Exit, Report};
-use crate::env::{Clock as _, OsClock};
-use crate::registry::settings::KvMode;
-use crate::types::counted;
+use quorate_base::env::{Clock as _, OsClock};
+use quorate_base::types::counted;
+use quorate_registry::settings::KvMode;
 
 use super::client::{ClientArgs, KvClient};
 use super::export::{ATTEMPTS_MAX, back_off, call_bucket};

@@ -18,9 +18,9 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde_json::json;
 
-use crate::client::{HttpResponse, KvPrecondition};
-use crate::replication::Level;
-use crate::types::counted;
+use quorate_base::types::counted;
+use quorate_cluster::tables::Level;
+use quorate_network::client::{HttpResponse, KvPrecondition};
 
 use super::OutputFormat;
 use super::report::{Exit, Report};

@@ -15,10 +15,10 @@ use crate::cli::OutputFormat;
 use crate::cli::bucket::KvModeArg;
 use crate::cli::report::{Exit, Report};
 use crate::cli::table::Table;
-use crate::client::{HttpResponse, KvPrecondition};
-use crate::registry::settings::KvMode;
-use crate::replication::Level;
-use crate::types::counted;
+use quorate_base::types::counted;
+use quorate_cluster::tables::Level;
+use quorate_network::client::{HttpResponse, KvPrecondition};
+use quorate_registry::settings::KvMode;
 
 use super::client::{ClientArgs, KvClient, KvRequest};
 use super::{KeyArgs, Page, Pairs, WriteArgs, escape_key, level_query, preview, read_value};

@@ -9,7 +9,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use crate::admin::{
+use crate::peer_readiness::PeerReadiness;
+use crate::secrets::Secrets;
+use crate::start::Node;
+use quorate_admin::admin_api::{
     AdminError, BucketInfo, BytesReport, ClusterControl, ClusterStatus, CreateBucketRequest,
     CreateKeyRequest, DiskChange, DisksReport, EncryptionChange, EncryptionReport, ErrorKind,
     GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, IamImportReport,
@@ -18,24 +21,21 @@ use crate::admin::{
     RepairRequest, Replica, ReplicaContent, RetireReport, RetireRequest, RewrapReport,
     RewrapRequest, RingReport, Role, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
 };
-use crate::admin::{BucketRedundancy, PartitionMap, RateLimitControl};
-use crate::admin::{LossAction, LossReport, ObjectList, ObjectListQuery};
-use crate::admin::{MaintenanceRequest, SecretChange, SecretReport};
-use crate::bucket_replication::Replicator;
-use crate::catalog::ReplicaContents;
-use crate::env::{Monotonic, UnixMillis};
-use crate::membership::Liveness;
-use crate::node::peer_readiness::PeerReadiness;
-use crate::node::secrets::Secrets;
-use crate::node::start::Node;
-use crate::registry::Registry;
-use crate::registry::settings::{AccessLogging, BucketSettings, Rights, SettingsChange, Website};
-use crate::registry::{BucketName, BucketRecord, CreateBucket, Credential, OwnerId};
-use crate::replication::Level;
-use crate::ring::PartitionCount;
-use crate::s3::Health;
-use crate::topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
-use crate::types::{Key, NodeId, Zone};
+use quorate_admin::admin_api::{BucketRedundancy, PartitionMap, RateLimitControl};
+use quorate_admin::admin_api::{LossAction, LossReport, ObjectList, ObjectListQuery};
+use quorate_admin::admin_api::{MaintenanceRequest, SecretChange, SecretReport};
+use quorate_api::s3::Health;
+use quorate_base::env::{Monotonic, UnixMillis};
+use quorate_base::ring::PartitionCount;
+use quorate_base::types::{Key, NodeId, Zone};
+use quorate_catalog::ReplicaContents;
+use quorate_cluster::membership::Liveness;
+use quorate_cluster::tables::Level;
+use quorate_registry::Registry;
+use quorate_registry::settings::{AccessLogging, BucketSettings, Rights, SettingsChange, Website};
+use quorate_registry::{BucketName, BucketRecord, CreateBucket, Credential, OwnerId};
+use quorate_sync::bucket_replication::Replicator;
+use quorate_topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
 
 use super::history::format_timestamp;
 use super::limits::updated_quota;
@@ -46,24 +46,24 @@ use super::traffic::TrafficHistory;
 const VOTE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The admin API's handle to a running node.
-pub(in crate::node) struct AdminBackend {
-    pub(in crate::node) node: Arc<Node>,
-    pub(in crate::node) partitions: PartitionCount,
-    pub(in crate::node) default_level: Level,
+pub(crate) struct AdminBackend {
+    pub(crate) node: Arc<Node>,
+    pub(crate) partitions: PartitionCount,
+    pub(crate) default_level: Level,
     /// Number of other nodes listed in `cluster.peers`.
-    pub(in crate::node) other_peer_count: usize,
+    pub(crate) other_peer_count: usize,
     /// Whether the node has finished creating the root credential and the initial buckets, or has
     /// stopped waiting for them.
-    pub(in crate::node) is_provisioned: AtomicBool,
-    pub(in crate::node) started: Monotonic,
-    pub(in crate::node) traffic: TrafficHistory,
-    pub(in crate::node) secrets: Secrets,
-    pub(in crate::node) peers: Arc<PeerReadiness>,
+    pub(crate) is_provisioned: AtomicBool,
+    pub(crate) started: Monotonic,
+    pub(crate) traffic: TrafficHistory,
+    pub(crate) secrets: Secrets,
+    pub(crate) peers: Arc<PeerReadiness>,
 }
 
 impl AdminBackend {
     /// Returns the reason why this node cannot serve requests, if there is one.
-    pub(in crate::node) fn unavailable_reason(&self) -> Option<String> {
+    pub(crate) fn unavailable_reason(&self) -> Option<String> {
         self.non_member_reason().or_else(|| {
             let stopped = self.node.stopped_disk().map(|error| error.to_string());
             stopped.or_else(|| self.node.directory.unready())
@@ -254,7 +254,7 @@ impl ClusterControl for AdminBackend {
         Some(self)
     }
 
-    fn importer(&self) -> Option<Arc<crate::import::Importer>> {
+    fn importer(&self) -> Option<Arc<quorate_sync::bucket_import::Importer>> {
         self.node.importer.get().cloned()
     }
 
@@ -262,7 +262,7 @@ impl ClusterControl for AdminBackend {
         self.node.replicator.get()
     }
 
-    fn targets(&self) -> Option<&dyn crate::admin::TargetControl> {
+    fn targets(&self) -> Option<&dyn quorate_admin::admin_api::TargetControl> {
         Some(self)
     }
 
@@ -322,7 +322,10 @@ impl ClusterControl for AdminBackend {
         self.list_members(change).await
     }
 
-    fn approve_rebuild(&self, name: &str) -> Result<crate::admin::RebuildApproval, AdminError> {
+    fn approve_rebuild(
+        &self,
+        name: &str,
+    ) -> Result<quorate_admin::admin_api::RebuildApproval, AdminError> {
         self.record_rebuild_approval(name)
     }
 
@@ -363,7 +366,7 @@ impl ClusterControl for AdminBackend {
 
     async fn create_bucket(&self, request: CreateBucketRequest) -> Result<BucketInfo, AdminError> {
         let name: BucketName =
-            request.name.parse().map_err(|error: crate::registry::InvalidBucketName| {
+            request.name.parse().map_err(|error: quorate_registry::InvalidBucketName| {
                 AdminError::new(ErrorKind::Invalid, error.to_string())
             })?;
         let owner = match &request.owner {
@@ -487,7 +490,7 @@ impl ClusterControl for AdminBackend {
         })
     }
 
-    async fn bucket_values(&self, name: &str) -> Option<crate::registry::settings::StorageAmount> {
+    async fn bucket_values(&self, name: &str) -> Option<quorate_registry::settings::StorageAmount> {
         Some(self.node.catalog.value_usage_of(&self.node.directory.bucket(name)?).await)
     }
 
@@ -517,11 +520,11 @@ impl ClusterControl for AdminBackend {
         self.retire_generation(request).await
     }
 
-    fn placements(&self) -> Option<&Arc<crate::sites::Placements>> {
+    fn placements(&self) -> Option<&Arc<quorate_sync::sites::Placements>> {
         Some(self.node.placements())
     }
 
-    fn sites(&self) -> Option<crate::sites::Sites> {
+    fn sites(&self) -> Option<quorate_sync::sites::Sites> {
         Some(self.node.sites().clone())
     }
 
@@ -529,7 +532,7 @@ impl ClusterControl for AdminBackend {
         self.node.s3_endpoints()
     }
 
-    fn cipher_of_secret(&self, cluster_secret: &str) -> Option<crate::registry::SecretBox> {
+    fn cipher_of_secret(&self, cluster_secret: &str) -> Option<quorate_registry::SecretBox> {
         super::sites::cipher_of_secret(cluster_secret)
     }
 

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use crate::admin::{AdminError, DiskChange, DiskInfo, DisksReport, ErrorKind};
-use crate::node::disks::normalized_path;
-use crate::node::start::Node;
-use crate::store::{DiskChangeError, DiskDetails};
-use crate::types::ByteCount;
+use crate::disks::normalized_path;
+use crate::start::Node;
+use quorate_admin::admin_api::{AdminError, DiskChange, DiskInfo, DisksReport, ErrorKind};
+use quorate_base::types::ByteCount;
+use quorate_store::{DiskChangeError, DiskDetails};
 
 use super::health::disks::disk_problem;
 

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::admin::{
+use quorate_admin::admin_api::{
     AdminError, EncryptionChange, EncryptionKeyInfo, EncryptionReport, ErrorKind, KeyUsage,
     KeyUsageQuery, KeyUsageReport, RetireReport, RetireRequest, RewrapReport, RewrapRequest,
 };
-use crate::catalog::{KeyCensus, RetireError, WhenInUse};
-use crate::registry::{NamedKey, Registry, RegistryError};
+use quorate_catalog::{KeyCensus, RetireError, WhenInUse};
+use quorate_registry::{NamedKey, Registry, RegistryError};
 
 use super::control::AdminBackend;
 

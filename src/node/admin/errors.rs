@@ -1,8 +1,8 @@
 //! The conversion of registry and catalog errors to errors of the admin API.
 
-use crate::admin::{AdminError, ErrorKind};
-use crate::catalog::CatalogError;
-use crate::registry::RegistryError;
+use quorate_admin::admin_api::{AdminError, ErrorKind};
+use quorate_catalog::CatalogError;
+use quorate_registry::RegistryError;
 
 use super::control::AdminBackend;
 

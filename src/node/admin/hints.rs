@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 
-use crate::admin::{HintsReport, StoredHints};
-use crate::env::{deadline_in, timeout_at};
-use crate::membership::Liveness;
-use crate::node::start::Node;
-use crate::types::{ByteCount, NodeId, name_of};
+use crate::start::Node;
+use quorate_admin::admin_api::{HintsReport, StoredHints};
+use quorate_base::env::{deadline_in, timeout_at};
+use quorate_base::types::{ByteCount, NodeId, name_of};
+use quorate_cluster::membership::Liveness;
 
 /// Timeout for one node's report of its hints.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);

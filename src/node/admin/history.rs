@@ -1,12 +1,12 @@
 //! Admin API reports about one key: its write history, and the placement of its data.
 
-use crate::admin::{
+use quorate_admin::admin_api::{
     BytesReport, ExtentInfo, ExtentReplica, HistoryQuery, HistoryReport, WriteInfo,
 };
-use crate::blob::Share;
-use crate::catalog::{BodyPlacement, CurrentWrite, ExtentPlacement, LostWrite, ObjectHistory};
-use crate::causality::Stamp;
-use crate::types::{NodeId, name_of};
+use quorate_base::causality::Stamp;
+use quorate_base::types::{NodeId, name_of};
+use quorate_blob::Share;
+use quorate_catalog::{BodyPlacement, CurrentWrite, ExtentPlacement, LostWrite, ObjectHistory};
 
 use super::control::AdminBackend;
 
@@ -73,7 +73,7 @@ impl AdminBackend {
 }
 
 fn current_write_info(write: CurrentWrite, name: &dyn Fn(NodeId) -> String) -> WriteInfo {
-    let entry = |(actor, count): (crate::causality::Actor, u64)| {
+    let entry = |(actor, count): (quorate_base::causality::Actor, u64)| {
         format!("{}.{}.{}:{count}", name(actor.node), actor.boot, actor.stint)
     };
     WriteInfo {

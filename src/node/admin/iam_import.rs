@@ -1,15 +1,15 @@
 //! The backend of `quorate import-iam`, which applies the same changes as `mc admin` in one
 //! compare-and-swap.
 
-use crate::admin::{
+use quorate_admin::admin_api::{
     AdminError, ClusterControl, ErrorKind, IamImportReport, IamImportRequest, ImportedGroup,
     ImportedKey, ImportedKind, ImportedUser, RejectedEntity,
 };
-use crate::env::UnixMillis;
-use crate::minio_admin::changes::{self, Status};
-use crate::minio_admin::{ApiError, parse_policy};
-use crate::registry::iam::limits::ACCOUNT_BYTES_MAX;
-use crate::registry::iam::{AccountEdit, IamError, IdentityKind, NewAccessKey, Secret};
+use quorate_admin::minio_admin::changes::{self, Status};
+use quorate_admin::minio_admin::{ApiError, parse_policy};
+use quorate_base::env::UnixMillis;
+use quorate_registry::identities::limits::ACCOUNT_BYTES_MAX;
+use quorate_registry::identities::{AccountEdit, IamError, IdentityKind, NewAccessKey, Secret};
 
 use super::control::AdminBackend;
 

@@ -15,10 +15,10 @@
 
 use std::time::Duration;
 
-use crate::admin::{AdminError, ErrorKind, Finding, InitReport, InitRequest};
-use crate::membership::{BootstrapError, Liveness, PeerState, facts};
-use crate::ring::{Layout, LayoutVersion};
-use crate::types::{NodeId, name_of};
+use quorate_admin::admin_api::{AdminError, ErrorKind, Finding, InitReport, InitRequest};
+use quorate_base::ring::{Layout, LayoutVersion};
+use quorate_base::types::{NodeId, name_of};
+use quorate_cluster::membership::{BootstrapError, Liveness, PeerState, facts};
 
 use super::control::AdminBackend;
 use super::health::codes::HealthCode;
@@ -138,7 +138,7 @@ pub(super) fn init_advice(peers: &[PeerState]) -> String {
 
 /// Returns whether any peer has a layout. For a node without a layout, this means that a cluster
 /// exists which does not include the node.
-pub(in crate::node) fn any_peer_has_layout(peers: &[PeerState]) -> bool {
+pub(crate) fn any_peer_has_layout(peers: &[PeerState]) -> bool {
     peers.iter().any(|peer| peer.facts.get(facts::LAYOUT).is_some_and(|version| version != "0"))
 }
 
@@ -175,10 +175,10 @@ mod tests {
         check_layout_matches, init_advice, no_layout_finding, reject_single_node_with_peers,
         removed_finding,
     };
-    use crate::admin::ErrorKind;
-    use crate::membership::{Liveness, PeerState};
-    use crate::ring::{Capacity, Layout, Member, PartitionCount};
-    use crate::types::{ClusterId, NodeId, Zone};
+    use quorate_admin::admin_api::ErrorKind;
+    use quorate_base::ring::{Capacity, Layout, Member, PartitionCount};
+    use quorate_base::types::{ClusterId, NodeId, Zone};
+    use quorate_cluster::membership::{Liveness, PeerState};
 
     fn member(number: u8) -> Member {
         Member {

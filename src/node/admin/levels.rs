@@ -1,6 +1,6 @@
 //! Human-readable descriptions of consistency levels.
 
-use crate::replication::Level;
+use quorate_cluster::tables::Level;
 
 /// Describes the guarantee of `level`. `n` is the bucket's replication factor, and `replicas` is
 /// the actual number of replicas, which is lower in a cluster with fewer than `n` nodes.
@@ -26,7 +26,7 @@ pub(super) fn describe_level(level: Level, replicas: usize, n: u8) -> String {
 #[cfg(test)]
 mod tests {
     use super::describe_level;
-    use crate::replication::Level;
+    use quorate_cluster::tables::Level;
 
     #[test]
     fn description_states_the_guarantee_of_each_level() {

@@ -2,9 +2,9 @@
 
 use async_trait::async_trait;
 
-use crate::admin::{AdminError, BucketInfo, RateLimitControl};
-use crate::registry::OwnerId;
-use crate::registry::settings::{Quota, RateLimits, RateLimitsChange, SettingsChange};
+use quorate_admin::admin_api::{AdminError, BucketInfo, RateLimitControl};
+use quorate_registry::OwnerId;
+use quorate_registry::settings::{Quota, RateLimits, RateLimitsChange, SettingsChange};
 
 use super::control::AdminBackend;
 

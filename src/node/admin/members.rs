@@ -3,17 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::admin::{AdminError, CommitRequest, ErrorKind, LayoutChange, MaintenanceRequest};
-use crate::replication::Outcome;
-use crate::ring::Layout;
-use crate::topology::{DangerPolicy, HealingReport, LayoutInfo, TopologyError};
+use quorate_admin::admin_api::{
+    AdminError, CommitRequest, ErrorKind, LayoutChange, MaintenanceRequest,
+};
+use quorate_base::ring::Layout;
+use quorate_cluster::tables::Outcome;
+use quorate_topology::{DangerPolicy, HealingReport, LayoutInfo, TopologyError};
 
 use super::control::AdminBackend;
 use super::init::{any_peer_has_layout, init_advice};
 
 impl AdminBackend {
     /// Returns the reason why this node is not a cluster member, or `None` if it is a member.
-    pub(in crate::node) fn non_member_reason(&self) -> Option<String> {
+    pub(crate) fn non_member_reason(&self) -> Option<String> {
         let name = &self.node.settings.name;
         match self.node.membership.holder().current() {
             None if any_peer_has_layout(&self.node.membership.gossip().peers()) => Some(format!(

@@ -1,6 +1,6 @@
 //! The backend of the admin API.
 //!
-//! `crate::admin` defines the routes, the JSON types and the `ClusterControl` trait. This module
+//! `quorate_admin::admin_api` defines the routes, the JSON types and the `ClusterControl` trait. This module
 //! implements that trait for a running node: `control` receives every call, and most commands have
 //! a file of their own. The health checks behind `quorate status` are in `health`.
 

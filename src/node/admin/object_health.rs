@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::admin::{
+use quorate_admin::admin_api::{
     AdminError, ErrorKind, ListedObject, LossAction, LossReport, ObjectList, ObjectListQuery,
     ObjectPart, SkippedShard,
 };
-use crate::catalog::{ObjectAtRisk, WeakestPart};
-use crate::object_health::{Evidence, ListQuery};
-use crate::registry::BucketRecord;
-use crate::topology::Transfers;
+use quorate_admin::object_health::{Evidence, ListQuery};
+use quorate_catalog::{ObjectAtRisk, WeakestPart};
+use quorate_registry::BucketRecord;
+use quorate_topology::Transfers;
 
 use super::control::AdminBackend;
 

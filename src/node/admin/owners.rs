@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::admin::{GrantInfo, KeyCreated, KeyInfo};
-use crate::registry::settings::Quota;
-use crate::registry::{Credential, OwnerId};
+use quorate_admin::admin_api::{GrantInfo, KeyCreated, KeyInfo};
+use quorate_registry::settings::Quota;
+use quorate_registry::{Credential, OwnerId};
 
 /// The buckets, grants and quota of each bucket owner.
 #[derive(Default)]

@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::admin::{PartitionInfo, PartitionMap, PartitionsReport, RangeInfo};
-use crate::node::start::{DEFAULT_REPLICATION_FACTOR, Node};
-use crate::registry::bucket_of;
-use crate::replication::{OperatorCommand, ReplicaSet};
-use crate::ring::{Layout, Partition};
-use crate::types::NodeId;
+use crate::start::{DEFAULT_REPLICATION_FACTOR, Node};
+use quorate_admin::admin_api::{PartitionInfo, PartitionMap, PartitionsReport, RangeInfo};
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::NodeId;
+use quorate_cluster::tables::{OperatorCommand, ReplicaSet};
+use quorate_registry::bucket_of;
 
 impl Node {
     /// Reports all partitions of `layout`. The verification times are gathered from the nodes that

@@ -1,8 +1,9 @@
 //! The backend of `quorate node rebuild`: resolves the member's name and records the approval.
 
-use crate::admin::{AdminError, ErrorKind, RebuildApproval};
-use crate::membership::{ApprovalError, REBUILD_APPROVAL_LIFETIME};
-use crate::types::NodeId;
+use quorate_admin::admin_api::{AdminError, ErrorKind, RebuildApproval};
+use quorate_base::env::log;
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::{ApprovalError, REBUILD_APPROVAL_LIFETIME};
 
 use super::control::AdminBackend;
 
@@ -24,7 +25,7 @@ impl AdminBackend {
             AdminError::new(ErrorKind::Conflict, format!("cannot rebuild {name}: {error}"))
                 .next(next)
         })?;
-        tracing::info!(name, node = %id, "approved the rebuild of a member");
+        log::info!(name, node = %id, "approved the rebuild of a member");
         Ok(RebuildApproval {
             name: self.node.coordinator.peers().name_of(id),
             id,

@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
-use crate::admin::{
+use crate::start::Node;
+use quorate_admin::admin_api::{
     AdminError, ErrorKind, Redundancy, RepairAction, RepairNode, RepairReport, RepairRequest,
     RepairRun, UnverifiedPartition,
 };
-use crate::causality::HybridTime;
-use crate::node::start::Node;
-use crate::replication::{Inventory, OperatorCommand, PartitionRedundancy, ReplicationError};
-use crate::ring::Partition;
-use crate::types::{NodeId, name_of};
+use quorate_base::causality::HybridTime;
+use quorate_base::ring::Partition;
+use quorate_base::types::{NodeId, name_of};
+use quorate_cluster::tables::{Inventory, OperatorCommand, PartitionRedundancy, ReplicationError};
 
 use super::init::init_advice;
 
@@ -162,10 +162,10 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::run_progress;
-    use crate::causality::HybridTime;
-    use crate::replication::{Inventory, NodeRepairStatus, PartitionRedundancy};
-    use crate::ring::Partition;
-    use crate::types::NodeId;
+    use quorate_base::causality::HybridTime;
+    use quorate_base::ring::Partition;
+    use quorate_base::types::NodeId;
+    use quorate_cluster::tables::{Inventory, NodeRepairStatus, PartitionRedundancy};
 
     #[test]
     fn run_counts_only_partitions_verified_on_all_replicas() {

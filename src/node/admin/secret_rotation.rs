@@ -6,12 +6,14 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 
-use crate::admin::{AdminError, ErrorKind, NodeSecret, RotationStage, SecretChange, SecretReport};
-use crate::env::blocking;
-use crate::node::config::{GeneratedSettings, GeneratedSettingsError};
-use crate::node::secrets::Secrets;
-use crate::registry::SecretState;
-use crate::types::name_of;
+use crate::config::{GeneratedSettings, GeneratedSettingsError};
+use crate::secrets::Secrets;
+use quorate_admin::admin_api::{
+    AdminError, ErrorKind, NodeSecret, RotationStage, SecretChange, SecretReport,
+};
+use quorate_base::env::{blocking, log};
+use quorate_base::types::name_of;
+use quorate_registry::SecretState;
 
 use super::control::AdminBackend;
 
@@ -161,10 +163,7 @@ impl AdminBackend {
             .rewrap_secrets()
             .await
             .map_err(|error| self.registry_error(error))?;
-        tracing::info!(
-            rewrapped,
-            "rewrapped credentials and keys under the current cluster secret"
-        );
+        log::info!(rewrapped, "rewrapped credentials and keys under the current cluster secret");
         Ok(SecretReport { rewrapped, ..self.secret_report().await? })
     }
 

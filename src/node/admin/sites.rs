@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
-use crate::net::ClusterSecret;
-use crate::node::serve::STORED_SECRETS;
-use crate::node::start::Node;
-use crate::registry::SecretBox;
+use crate::serve::STORED_SECRETS;
+use crate::start::Node;
+use quorate_network::net::ClusterSecret;
+use quorate_registry::SecretBox;
 
 /// The gossip fact with the listen address of a node's S3 port.
 const S3_LISTEN: &str = "s3_listen";
@@ -14,7 +14,7 @@ const DEFAULT_ENDPOINTS_MAX: usize = 8;
 
 impl Node {
     /// Tells the other members the address on which this node serves S3 over HTTP.
-    pub(in crate::node) fn publish_s3_address(&self, listen: SocketAddr) {
+    pub(crate) fn publish_s3_address(&self, listen: SocketAddr) {
         self.membership.gossip().publish(S3_LISTEN, listen.to_string());
     }
 

@@ -3,17 +3,17 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::admin::{
+use crate::disk_watcher;
+use crate::start::{DEFAULT_REPLICATION_FACTOR, Node};
+use quorate_admin::admin_api::{
     ClusterStatus, DiskState, Finding, Health, HealthLevel, MemberState, NodeStatus, RingNode,
     RingReport,
 };
-use crate::membership::{Liveness, PeerState, facts};
-use crate::node::disk_watcher;
-use crate::node::start::{DEFAULT_REPLICATION_FACTOR, Node};
-use crate::replication::{Level, ReplicaSet};
-use crate::ring::{Capacity, Layout, Member};
-use crate::topology::is_removed;
-use crate::types::{ByteCount, NodeId, Zone};
+use quorate_base::ring::{Capacity, Layout, Member};
+use quorate_base::types::{ByteCount, NodeId, Zone};
+use quorate_cluster::membership::{Liveness, PeerState, facts};
+use quorate_cluster::tables::{Level, ReplicaSet};
+use quorate_topology::is_removed;
 
 use super::health::advice::{FailureState, stalled_plan};
 use super::health::availability::QuorumAvailability;
@@ -90,7 +90,7 @@ fn mark_starting_as_down(mut peers: Vec<PeerState>, local_node: NodeId) -> Vec<P
 
 impl Node {
     /// Returns all nodes that gossip lists. Nodes that are still starting are marked as down.
-    pub(in crate::node) fn peers(&self) -> Vec<PeerState> {
+    pub(crate) fn peers(&self) -> Vec<PeerState> {
         mark_starting_as_down(self.membership.gossip().peers(), self.coordinator.site().node)
     }
 
@@ -279,7 +279,7 @@ impl Node {
             .nodes
             .iter()
             .map(|node| RingNode {
-                name: crate::types::name_of(&names, node.node),
+                name: quorate_base::types::name_of(&names, node.node),
                 node_id: node.node,
                 zone: node.zone.clone(),
                 capacity: capacity_bytes(node.capacity),
@@ -302,7 +302,7 @@ impl Node {
     }
 }
 
-pub(in crate::node) fn name_of(peer: &PeerState) -> String {
+pub(crate) fn name_of(peer: &PeerState) -> String {
     fact(peer, facts::NAME).map_or_else(|| peer.node.short(), str::to_owned)
 }
 
@@ -374,9 +374,9 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::{HealthCode, mark_starting_as_down, should_list, urgency};
-    use crate::membership::{Liveness, PeerState, facts};
-    use crate::ring::{Capacity, Member};
-    use crate::types::{NodeId, Zone};
+    use quorate_base::ring::{Capacity, Member};
+    use quorate_base::types::{NodeId, Zone};
+    use quorate_cluster::membership::{Liveness, PeerState, facts};
 
     fn peer(number: u8, liveness: Liveness) -> PeerState {
         PeerState {

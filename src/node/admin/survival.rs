@@ -5,16 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::admin::{BucketPart, BucketRedundancy, Survival, Tolerance};
-use crate::blob::fragment_write_quorum;
-use crate::node::quorum::ability;
-use crate::node::start::Node;
-use crate::registry::settings::KvMode;
-use crate::registry::{BucketRecord, shards};
-use crate::replication::{Level, ReplicaSet};
-use crate::ring::{Layout, Partition};
-use crate::topology::UncountedReplicas;
-use crate::types::{Code, NodeId, Zone};
+use crate::quorum::ability;
+use crate::start::Node;
+use quorate_admin::admin_api::{BucketPart, BucketRedundancy, Survival, Tolerance};
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::{Code, NodeId, Zone};
+use quorate_blob::fragment_write_quorum;
+use quorate_cluster::tables::{Level, ReplicaSet};
+use quorate_registry::settings::KvMode;
+use quorate_registry::{BucketRecord, shards};
+use quorate_topology::UncountedReplicas;
 
 use super::health::availability::NodeAbility;
 use super::health::ranges::{metadata_replicas, replicas_needed};

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use crate::admin::{
+use quorate_admin::admin_api::{
     AdminError, DeleteQuery, ErrorKind, TargetControl, TargetInfo, TargetTest, TargetUse,
 };
-use crate::catalog::BacklogReport;
-use crate::registry::settings::{BucketSettings, Purpose};
-use crate::registry::{BucketRecord, RegistryError, Target, TargetError};
-use crate::types::counted;
+use quorate_base::types::counted;
+use quorate_catalog::BacklogReport;
+use quorate_registry::settings::{BucketSettings, Purpose};
+use quorate_registry::{BucketRecord, RegistryError, Target, TargetError};
 
 use super::control::AdminBackend;
 

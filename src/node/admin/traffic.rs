@@ -13,11 +13,11 @@ use futures_util::FutureExt;
 use parking_lot::Mutex;
 use prometheus::proto::Metric;
 
-use crate::admin::{TrafficReport, TrafficSample};
-use crate::env::metrics::LATENCY_BUCKETS;
-use crate::env::{NextStep, Step, UnixMillis, Worker};
-use crate::membership::{Liveness, PeerState};
-use crate::node::start::Node;
+use crate::start::Node;
+use quorate_admin::admin_api::{TrafficReport, TrafficSample};
+use quorate_base::env::metrics::LATENCY_BUCKETS;
+use quorate_base::env::{NextStep, Step, UnixMillis, Worker};
+use quorate_cluster::membership::{Liveness, PeerState};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of samples retained, which covers one hour.
@@ -134,7 +134,7 @@ impl TrafficCounts {
 
 /// Returns whether `peer` reports no client traffic in its last interval. A peer that reports
 /// nothing is not considered idle.
-pub(in crate::node) fn is_idle(peer: &PeerState) -> bool {
+pub(crate) fn is_idle(peer: &PeerState) -> bool {
     let counts = peer
         .facts
         .get(TRAFFIC_GOSSIP_KEY)
@@ -144,7 +144,7 @@ pub(in crate::node) fn is_idle(peer: &PeerState) -> bool {
 
 /// The traffic samples of the last hour. Cloning is cheap.
 #[derive(Clone, Default)]
-pub(in crate::node) struct TrafficHistory(Arc<Mutex<VecDeque<TrafficSample>>>);
+pub(crate) struct TrafficHistory(Arc<Mutex<VecDeque<TrafficSample>>>);
 
 struct Sampler {
     node: Weak<Node>,
@@ -154,7 +154,7 @@ struct Sampler {
 
 impl TrafficHistory {
     /// Starts a worker that takes samples for as long as `node` exists.
-    pub(in crate::node) fn start(node: &Arc<Node>) -> Self {
+    pub(crate) fn start(node: &Arc<Node>) -> Self {
         let traffic = Self::default();
         let sampler = Sampler {
             node: Arc::downgrade(node),
@@ -202,7 +202,7 @@ impl Sampler {
 #[cfg(test)]
 mod tests {
     use super::{Liveness, PeerState, TRAFFIC_GOSSIP_KEY, TrafficCounts, is_idle};
-    use crate::types::NodeId;
+    use quorate_base::types::NodeId;
 
     /// Returns the counts of 100 requests: 80 took between 1 and 2.5 ms, and 20 between 50 and 100
     /// ms.

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::admin::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
-use crate::env::{Monotonic, WorkerPhase, WorkerState};
-use crate::node::start::Node;
+use crate::start::Node;
+use quorate_admin::admin_api::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
+use quorate_base::env::{Monotonic, WorkerPhase, WorkerState};
 
 fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)

@@ -18,9 +18,9 @@ use anyhow::Context as _;
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::audit::{Sink, SinkError};
-use crate::env::{Tasks, blocking};
-use crate::node::config::Audit;
+use crate::config::Audit;
+use quorate_access::audit::{Sink, SinkError};
+use quorate_base::env::{Tasks, blocking};
 
 /// The permissions of a new file, which only its owner and group can read.
 const FILE_MODE: u32 = 0o640;

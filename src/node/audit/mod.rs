@@ -9,12 +9,12 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{join, join_all};
 
-use crate::admin::Finding;
-use crate::audit::{Destination, Observer, Recorder, RecorderConfig, Sink};
-use crate::env::{Clock, NextStep, Step, Worker, deadline_in, timeout_at};
-use crate::http::Proxies;
-use crate::membership::{Liveness, PeerState, facts};
-use crate::s3::{AccessLog, AccessLogConfig};
+use quorate_access::audit::{Destination, Observer, Recorder, RecorderConfig, Sink};
+use quorate_admin::admin_api::Finding;
+use quorate_api::s3::{AccessLog, AccessLogConfig};
+use quorate_base::env::{Clock, NextStep, Step, Worker, deadline_in, log, timeout_at};
+use quorate_cluster::membership::{Liveness, PeerState, facts};
+use quorate_network::http::Proxies;
 
 use super::admin::health::codes::HealthCode;
 use super::admin::status::name_of;
@@ -90,7 +90,7 @@ impl RequestLogs {
         let deadline = deadline_in(&*self.clock, FLUSH_TIMEOUT);
         if timeout_at(&*self.clock, deadline, all).await.is_none() {
             let audit_lines: usize = self.destinations.iter().map(|it| it.queued_lines()).sum();
-            tracing::error!(audit_lines, "stopped before all request logs were delivered");
+            log::error!(audit_lines, "stopped before all request logs were delivered");
         }
     }
 }
@@ -121,7 +121,7 @@ fn fault_publisher(node: &Arc<Node>, destinations: Vec<Arc<Destination>>) -> Wor
 }
 
 /// Returns a finding for each live node whose audit log has a fault.
-pub(in crate::node) fn findings(peers: &[PeerState]) -> Vec<Finding> {
+pub(crate) fn findings(peers: &[PeerState]) -> Vec<Finding> {
     let finding = |peer: &PeerState| {
         let fault = peer.facts.get(facts::AUDIT_FAULT).filter(|fault| !fault.is_empty())?;
         Some(HealthCode::AuditLogIncomplete.finding(

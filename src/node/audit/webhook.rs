@@ -10,10 +10,10 @@ use bytes::Bytes;
 use http::{Method, StatusCode};
 use http_body_util::Full;
 
-use crate::audit::{Sink, SinkError};
-use crate::client::{Authorization, Client, ClientRequest, Endpoint, Trust};
-use crate::env::Clock;
-use crate::node::config::Audit;
+use crate::config::Audit;
+use quorate_access::audit::{Sink, SinkError};
+use quorate_base::env::Clock;
+use quorate_network::client::{Authorization, Client, ClientRequest, Endpoint, Trust};
 
 /// Timeout for one request.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -12,8 +12,8 @@ use lapin::uri::{AMQPScheme, AMQPUri};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties};
 use parking_lot::Mutex;
 
-use crate::events::{EventMessage, PublishError, Publisher};
-use crate::registry::{Target, TargetUrl};
+use quorate_registry::{Target, TargetUrl};
+use quorate_sync::events::{EventMessage, PublishError, Publisher};
 
 use super::{CLIENT_NAME, failure};
 

@@ -15,8 +15,8 @@ use rskafka::record::Record;
 use tokio::sync::OnceCell;
 use twox_hash::XxHash64;
 
-use crate::events::{EventMessage, PublishError, Publisher};
-use crate::registry::{Target, TargetUrl};
+use quorate_registry::{Target, TargetUrl};
+use quorate_sync::events::{EventMessage, PublishError, Publisher};
 
 use super::{CLIENT_NAME, failure, tls_of};
 

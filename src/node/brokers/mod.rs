@@ -13,10 +13,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use crate::client::outbound::tls_config;
-use crate::env::Clock;
-use crate::events::{BrokerConnector, PublishError, Publisher};
-use crate::registry::{Protocol, Target};
+use quorate_base::env::Clock;
+use quorate_network::client::outbound::tls_config;
+use quorate_registry::{Protocol, Target};
+use quorate_sync::events::{BrokerConnector, PublishError, Publisher};
 
 /// The name by which a node identifies itself to brokers.
 const CLIENT_NAME: &str = "quorate";

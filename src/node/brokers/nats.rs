@@ -10,9 +10,9 @@ use async_nats::{Client, ConnectOptions, Event, HeaderMap, Request, RequestError
 use async_trait::async_trait;
 use serde_json::{Value, json};
 
-use crate::env::Clock;
-use crate::events::{EventMessage, PublishError, Publisher};
-use crate::registry::Target;
+use quorate_base::env::Clock;
+use quorate_registry::Target;
+use quorate_sync::events::{EventMessage, PublishError, Publisher};
 
 use super::{CLIENT_NAME, failure, tls_of};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use http::{HeaderValue, Uri};
 use serde::Deserialize;
 
-use crate::client::Endpoint;
-use crate::types::ByteCount;
+use quorate_base::types::ByteCount;
+use quorate_network::client::Endpoint;
 
 use super::check::Fault;
 use super::values::duration::format_duration;
@@ -63,7 +63,7 @@ impl Default for Audit {
 impl Audit {
     /// Returns the scheme and host of the webhook, and its path and query. Returns `None` if the URL
     /// is not set or is invalid.
-    pub(in crate::node) fn webhook(&self) -> Option<(Endpoint, String)> {
+    pub(crate) fn webhook(&self) -> Option<(Endpoint, String)> {
         let url: Uri = self.webhook_url.as_ref()?.reveal().parse().ok()?;
         let authority = url.authority().filter(|it| !it.as_str().contains('@'))?;
         let has_valid_port = authority.as_str() == authority.host() || url.port_u16().is_some();

@@ -4,8 +4,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::membership::MEMBERS_MAX;
-use crate::types::ByteCount;
+use quorate_base::types::ByteCount;
+use quorate_cluster::membership::MEMBERS_MAX;
 
 use super::load::ConfigError;
 use super::sections::Config;

@@ -5,8 +5,8 @@ use std::fmt;
 
 use serde::de::{self, Deserialize, Deserializer, MapAccess, Visitor};
 
-use crate::catalog::{ClassSettings, RedundancyScheme};
-use crate::registry::settings::StorageClass;
+use quorate_catalog::{ClassSettings, RedundancyScheme};
+use quorate_registry::settings::StorageClass;
 
 /// The `[classes]` section: replication or an erasure code for each S3 storage class.
 ///

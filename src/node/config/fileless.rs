@@ -84,7 +84,7 @@ mod tests {
     use std::path::Path;
 
     use super::{FilelessMode, StartingUser};
-    use crate::node::config::Config;
+    use crate::config::Config;
 
     fn config(mode: FilelessMode, user: &str, variables: &[(&str, &str)]) -> Config {
         let home = Some(Path::new("/home/ada"));

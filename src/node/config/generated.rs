@@ -18,9 +18,9 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::env::Entropy;
-use crate::membership::IDENTITY_FILE;
-use crate::net::ClusterSecret;
+use quorate_base::env::Entropy;
+use quorate_cluster::membership::IDENTITY_FILE;
+use quorate_network::net::ClusterSecret;
 
 use super::root::RootCredential;
 use super::sections::Config;
@@ -200,7 +200,7 @@ impl GeneratedSettings {
     }
 
     /// Returns whether `directory` stores `secret` as its current or previous secret.
-    pub(in crate::node) fn stores(
+    pub(crate) fn stores(
         directory: &Path,
         secret: &ClusterSecret,
     ) -> Result<bool, GeneratedSettingsError> {
@@ -212,7 +212,7 @@ impl GeneratedSettings {
     }
 
     /// Generates a new secret in `directory`, and stores `current` as the previous one.
-    pub(in crate::node) fn replace_secret(
+    pub(crate) fn replace_secret(
         directory: &Path,
         current: &ClusterSecret,
         entropy: &dyn Entropy,
@@ -227,7 +227,7 @@ impl GeneratedSettings {
     }
 
     /// Removes `secret` from `directory`, and returns whether it was stored there.
-    pub(in crate::node) fn remove_secret(
+    pub(crate) fn remove_secret(
         directory: &Path,
         secret: &ClusterSecret,
     ) -> Result<bool, GeneratedSettingsError> {
@@ -271,7 +271,7 @@ fn generate_secret(entropy: &dyn Entropy) -> String {
 }
 
 /// Derives the admin token for a node that has no `admin.token`.
-pub(in crate::node) fn derived_admin_token(secret: &ClusterSecret) -> String {
+pub(crate) fn derived_admin_token(secret: &ClusterSecret) -> String {
     hex::encode(secret.derive("admin token"))
 }
 
@@ -299,8 +299,8 @@ mod tests {
     use std::path::Path;
 
     use super::{CompletedConfig, FILE, GeneratedSettingsError, LEGACY_FILE, sanitize_node_name};
-    use crate::env::OsEntropy;
-    use crate::node::config::{Config, Secret};
+    use crate::config::{Config, Secret};
+    use quorate_base::env::OsEntropy;
 
     fn complete(
         directory: &Path,

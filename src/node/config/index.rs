@@ -2,8 +2,8 @@
 
 use serde::Deserialize;
 
-use crate::topology::DEFAULT_SPLIT_SIZE;
-use crate::types::ByteCount;
+use quorate_base::types::ByteCount;
+use quorate_topology::DEFAULT_SPLIT_SIZE;
 
 /// The `[index]` section: the division of a bucket's index into ranges.
 #[derive(Clone, Debug, PartialEq, Deserialize)]

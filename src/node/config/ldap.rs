@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Deserializer, de};
 use toml::Value;
 
-use crate::federation::ldap::{LdapTransport, check_filter};
+use quorate_access::identity_providers::ldap::{LdapTransport, check_filter};
 
 use super::check::Fault;
 use super::oidc::inline_toml;
@@ -74,7 +74,7 @@ fn policies<'de, D: Deserializer<'de>>(
 
 impl Ldap {
     /// Returns the server's address and transport, or `None` if `url` is missing or invalid.
-    pub(in crate::node) fn server(&self) -> Option<(HostPort, LdapTransport)> {
+    pub(crate) fn server(&self) -> Option<(HostPort, LdapTransport)> {
         let (scheme, address) = self.url.as_deref()?.trim_end_matches('/').split_once("://")?;
         let (transport, port) = match scheme {
             "ldaps" => (LdapTransport::Tls, 636),
@@ -153,7 +153,7 @@ impl Ldap {
 #[cfg(test)]
 mod tests {
     use super::{Ldap, LdapTransport};
-    use crate::node::config::Config;
+    use crate::config::Config;
 
     #[test]
     fn url_selects_the_transport_and_the_default_port() {

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use toml::de::DeTable;
 use toml::{Table, Value};
 
-use crate::types::{TextDecodeError, decode_text, trim_value};
+use quorate_base::types::{TextDecodeError, decode_text, trim_value};
 
 use super::check::Fault;
 use super::keys::{keys_of, nearest, sections};

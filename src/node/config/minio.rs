@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use crate::membership::IDENTITY_FILE;
-use crate::types::{decode_text, trim_value};
+use quorate_base::types::{decode_text, trim_value};
+use quorate_cluster::membership::IDENTITY_FILE;
 
 use super::minio_audit;
 use super::minio_notify;
@@ -110,7 +110,7 @@ impl MinioVariables {
     }
 
     /// Returns the targets that the `MINIO_NOTIFY_WEBHOOK_*` variables define.
-    pub(crate) fn webhooks(&self) -> Result<Vec<crate::registry::Target>, MinioError> {
+    pub fn webhooks(&self) -> Result<Vec<quorate_registry::Target>, MinioError> {
         minio_notify::targets(&self.0)
     }
 

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::registry::iam::Secret;
-use crate::registry::{Protocol, Target, TargetUrl};
-use crate::types::trim_value;
+use quorate_base::types::trim_value;
+use quorate_registry::identities::Secret;
+use quorate_registry::{Protocol, Target, TargetUrl};
 
 use super::minio::{MinioError, parse_switch, rejected};
 

@@ -57,9 +57,6 @@ pub use values::duration::parse as parse_duration;
 pub use values::{HostPort, InvalidHostPort, Secret};
 pub use website::Website;
 
-#[doc(hidden)]
-pub use crate::aliases::node_config::*;
-
 #[cfg(test)]
 #[path = "../../../tests/fuzz/config.rs"]
 mod fuzz;

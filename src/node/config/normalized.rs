@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use crate::types::ByteCount;
+use quorate_base::types::ByteCount;
 
 use super::sections::{Config, LogFormat};
 use super::values::duration::format_duration;
@@ -133,10 +133,10 @@ fn list(items: &[impl Display]) -> String {
 #[cfg(test)]
 mod tests {
     use super::Config;
-    use crate::node::config::Secret;
-    use crate::node::config::keys::{keys_of, sections};
-    use crate::node::config::variables::apply;
-    use crate::types::ByteCount;
+    use crate::config::Secret;
+    use crate::config::keys::{keys_of, sections};
+    use crate::config::variables::apply;
+    use quorate_base::types::ByteCount;
 
     #[test]
     fn every_setting_but_secrets_is_shown() {

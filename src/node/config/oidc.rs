@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, de};
 use toml::{Table, Value};
 
-use crate::federation::oidc::Origin;
+use quorate_access::identity_providers::oidc::Origin;
 
 use super::check::Fault;
 use super::values::{Secret, duration, list};
@@ -124,7 +124,7 @@ fn issuers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<OidcIssuer>
 
 impl OidcIssuer {
     /// Returns every address that the operator configured for this issuer.
-    pub(in crate::node) fn addresses(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &String> {
         let overrides = [&self.discovery_url, &self.jwks_url, &self.token_url];
         std::iter::once(&self.url).chain(overrides.into_iter().flatten())
     }
@@ -249,7 +249,7 @@ fn is_role_arn(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::node::config::Config;
+    use crate::config::Config;
 
     fn faults(section: &str) -> String {
         let config: Config = toml::from_str(&format!("[oidc]\n{section}")).unwrap();

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::blob::EXTENT_BYTES_MAX;
-use crate::catalog::PackSettings;
-use crate::types::ByteCount;
+use quorate_base::types::ByteCount;
+use quorate_blob::EXTENT_BYTES_MAX;
+use quorate_catalog::PackSettings;
 
 use super::check::Fault;
 use super::values::{count, duration, flag};
@@ -40,7 +40,7 @@ impl Default for Packing {
 
 impl Packing {
     /// Returns the settings for the catalog.
-    pub(in crate::node) const fn settings(&self) -> PackSettings {
+    pub(crate) const fn settings(&self) -> PackSettings {
         let Self { enabled, age, size, repack_below, repack_after } = *self;
         PackSettings { enabled, age, size, repack_below, repack_after }
     }

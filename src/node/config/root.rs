@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::net::ClusterSecret;
-use crate::registry::{BucketName, check_credential};
-use crate::types::decode_text;
+use quorate_base::types::decode_text;
+use quorate_network::net::ClusterSecret;
+use quorate_registry::{BucketName, check_credential};
 
 use super::values::Secret;
 
@@ -116,7 +116,7 @@ impl RootCredential {
 
     /// Derives the credential from the cluster secret. The access key ID has 20 characters and the
     /// secret access key has 40, as S3 clients expect.
-    pub(in crate::node) fn derive(keys: &ClusterSecret) -> Self {
+    pub(crate) fn derive(keys: &ClusterSecret) -> Self {
         let id = hex::encode_upper(&keys.derive("root access key id")[..9]);
         let secret = hex::encode(&keys.derive("root secret access key")[..20]);
         Self::generated(&format!("QK{id}"), &secret)
@@ -290,7 +290,7 @@ fn buckets(setting: &VariableValue) -> Result<Vec<BucketName>, InitialResourcesE
         }
         let name: BucketName = name
             .parse()
-            .map_err(|error: crate::registry::InvalidBucketName| invalid(error.to_string()))?;
+            .map_err(|error: quorate_registry::InvalidBucketName| invalid(error.to_string()))?;
         if !found.contains(&name) {
             found.push(name);
         }

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-use crate::replication::Level;
-use crate::ring::PartitionCount;
-use crate::topology::HealingSettings;
-use crate::types::{ByteCount, Network};
+use quorate_base::ring::PartitionCount;
+use quorate_base::types::{ByteCount, Network};
+use quorate_cluster::tables::Level;
+use quorate_topology::HealingSettings;
 
 use super::audit::Audit;
 use super::classes::Classes;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::keys::{keys_of, sections};
 use super::{Config, ConfigError, LogFormat, Secret};
-use crate::replication::Level;
-use crate::types::ByteCount;
+use quorate_base::types::ByteCount;
+use quorate_cluster::tables::Level;
 
 const DOCUMENTED: &str = include_str!("../../../config/quorate.toml");
 

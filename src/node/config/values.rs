@@ -8,7 +8,7 @@ use std::str::FromStr;
 use serde::de::{self, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use crate::types::StringOrNumber;
+use quorate_base::types::StringOrNumber;
 
 /// A secret string that must never appear in logs or errors.
 #[derive(Clone, PartialEq, Eq)]
@@ -187,7 +187,7 @@ pub(super) mod listener {
 
     /// Returns the wildcard address for both IP versions. This address is `::`, on which the
     /// listeners also accept IPv4 connections. On a kernel without IPv6, it is `0.0.0.0`.
-    pub(in crate::node::config) fn all_addresses() -> IpAddr {
+    pub(in crate::config) fn all_addresses() -> IpAddr {
         static HAS_IPV6: LazyLock<bool> =
             LazyLock::new(|| UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok());
         if *HAS_IPV6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
@@ -197,7 +197,7 @@ pub(super) mod listener {
     ///
     /// # Errors
     /// Returns a message that describes the accepted formats.
-    pub(in crate::node::config) fn parse(text: &str) -> Result<SocketAddr, String> {
+    pub(in crate::config) fn parse(text: &str) -> Result<SocketAddr, String> {
         let text = text.trim();
         if let Ok(address) = text.parse() {
             return Ok(address);
@@ -216,13 +216,13 @@ pub(super) mod listener {
         })
     }
 
-    pub(in crate::node::config) fn deserialize<'de, D: Deserializer<'de>>(
+    pub(in crate::config) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<SocketAddr, D::Error> {
         parse(&StringOrNumber::deserialize(deserializer)?.0).map_err(de::Error::custom)
     }
 
-    pub(in crate::node::config) fn optional<'de, D: Deserializer<'de>>(
+    pub(in crate::config) fn optional<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Option<SocketAddr>, D::Error> {
         deserialize(deserializer).map(Some)
@@ -234,7 +234,7 @@ pub(super) mod listener {
 pub(super) mod duration {
     use std::time::Duration;
 
-    use crate::types::scale_decimal;
+    use quorate_base::types::scale_decimal;
 
     use super::{Deserialize, Deserializer, StringOrNumber, de};
 
@@ -289,7 +289,7 @@ pub(super) mod duration {
     }
 
     /// Formats `duration` with millisecond precision, in a form that [`parse`] accepts.
-    pub(in crate::node::config) fn format_duration(duration: Duration) -> String {
+    pub(in crate::config) fn format_duration(duration: Duration) -> String {
         let mut rest = duration.as_millis();
         let mut text = String::new();
         for (unit, millis) in
@@ -306,7 +306,7 @@ pub(super) mod duration {
         }
     }
 
-    pub(in crate::node::config) fn deserialize<'de, D: Deserializer<'de>>(
+    pub(in crate::config) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Duration, D::Error> {
         parse(&StringOrNumber::deserialize(deserializer)?.0).map_err(de::Error::custom)
@@ -320,7 +320,7 @@ pub(super) mod log_filter {
 
     use super::{Deserialize, Deserializer, StringOrNumber};
 
-    pub(in crate::node::config) fn deserialize<'de, D: Deserializer<'de>>(
+    pub(in crate::config) fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<String, D::Error> {
         let text = StringOrNumber::deserialize(deserializer)?.0;
@@ -344,7 +344,7 @@ pub(super) mod log_filter {
     }
 
     /// Returns the reason why `filter` is invalid, or `None` if it is valid.
-    pub(in crate::node::config) fn fault(filter: &str) -> Option<String> {
+    pub(in crate::config) fn fault(filter: &str) -> Option<String> {
         if let Err(error) = EnvFilter::try_new(filter) {
             return Some(error.to_string());
         }

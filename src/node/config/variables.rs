@@ -10,7 +10,7 @@
 use serde::Deserialize;
 use toml::{Table, Value};
 
-use crate::types::trim_value;
+use quorate_base::types::trim_value;
 
 use super::keys::{keys_of, sections};
 use super::load::{ConfigError, known_key, known_section};

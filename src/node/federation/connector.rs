@@ -9,9 +9,9 @@ use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::client::Trust;
-use crate::federation::ldap::{LdapConnector, LdapStream};
-use crate::node::config::HostPort;
+use crate::config::HostPort;
+use quorate_access::identity_providers::ldap::{LdapConnector, LdapStream};
+use quorate_network::client::Trust;
 
 /// The production implementation of [`LdapConnector`].
 pub(super) struct TcpConnector {

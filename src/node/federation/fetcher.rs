@@ -9,11 +9,11 @@ use bytes::Bytes;
 use http::{Method, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Limited};
 
-use crate::client::{Authorization, Client, ClientRequest, Endpoint, Trust, TrustError};
-use crate::env::{Clock, Tasks, blocking, deadline_in, timeout_at};
-use crate::federation::oidc::{FetchError, Fetcher, Origin, TokenRequest};
-use crate::node::config::OidcIssuer;
-use crate::node::start::NodeEnvironment;
+use crate::config::OidcIssuer;
+use crate::start::NodeEnvironment;
+use quorate_access::identity_providers::oidc::{FetchError, Fetcher, Origin, TokenRequest};
+use quorate_base::env::{Clock, Tasks, blocking, deadline_in, timeout_at};
+use quorate_network::client::{Authorization, Client, ClientRequest, Endpoint, Trust, TrustError};
 
 /// Timeout for one request, including its response body.
 const TIMEOUT: Duration = Duration::from_secs(5);

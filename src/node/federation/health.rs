@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 
-use crate::admin::Finding;
-use crate::env::{NextStep, Step, Worker};
-use crate::federation::Federation;
-use crate::membership::{Gossip, Liveness, PeerState};
-use crate::node::admin::health::codes::HealthCode;
-use crate::node::admin::status::name_of;
+use crate::admin::health::codes::HealthCode;
+use crate::admin::status::name_of;
+use quorate_access::identity_providers::Federation;
+use quorate_admin::admin_api::Finding;
+use quorate_base::env::{NextStep, Step, Worker};
+use quorate_cluster::membership::{Gossip, Liveness, PeerState};
 
 /// Maximum length in bytes of a published fault.
 const MESSAGE_BYTES_MAX: usize = 240;
@@ -83,7 +83,7 @@ pub(super) fn watcher(
 }
 
 /// Returns one finding for each kind of provider for which a running node reports a fault.
-pub(in crate::node) fn findings(peers: &[PeerState]) -> Vec<Finding> {
+pub(crate) fn findings(peers: &[PeerState]) -> Vec<Finding> {
     let finding = |provider: Provider| {
         let report_of = |peer: &PeerState| {
             let message = peer.facts.get(provider.name()).filter(|it| !it.is_empty())?;

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 
-use crate::client::Trust;
-use crate::env::Clock;
-use crate::federation::ldap::{LdapDirectory, LdapSettings, Search};
-use crate::federation::oidc::{ClientSettings, CodeFlow, Issuer, IssuerSettings, PolicyClaim};
-use crate::federation::{ConsoleSignOn, Federation};
-use crate::membership::AgreedClock;
-use crate::node::config::{Config, Ldap, Oidc, OidcIssuer};
-use crate::node::start::Node;
+use crate::config::{Config, Ldap, Oidc, OidcIssuer};
+use crate::start::Node;
+use quorate_access::identity_providers::ldap::{LdapDirectory, LdapSettings, Search};
+use quorate_access::identity_providers::oidc::{
+    ClientSettings, CodeFlow, Issuer, IssuerSettings, PolicyClaim,
+};
+use quorate_access::identity_providers::{ConsoleSignOn, Federation};
+use quorate_base::env::Clock;
+use quorate_cluster::membership::AgreedClock;
+use quorate_network::client::Trust;
 
 use super::connector::TcpConnector;
 use super::fetcher::HttpFetcher;
@@ -22,7 +24,7 @@ use super::health::{Provider, watcher};
 ///
 /// # Errors
 /// Returns an error if the trusted certificates of a provider cannot be loaded.
-pub(in crate::node) fn start(config: &Config, node: &Node) -> anyhow::Result<Arc<Federation>> {
+pub(crate) fn start(config: &Config, node: &Node) -> anyhow::Result<Arc<Federation>> {
     let clock: Arc<dyn Clock> = Arc::new(AgreedClock {
         own: Arc::clone(&node.seams.clock),
         peers: Arc::clone(&node.coordinator.site().clocks),

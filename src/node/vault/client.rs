@@ -13,15 +13,15 @@ use http::{Method, StatusCode, Uri};
 use prometheus::{IntCounterVec, IntGauge};
 use serde_json::{Value, json};
 
-use crate::catalog::{KeyManagementService, KmsError};
-use crate::client::{
+use crate::config::Vault;
+use crate::start::Node;
+use quorate_base::env::{NextStep, Step, Worker, log, metrics};
+use quorate_catalog::{KeyManagementService, KmsError};
+use quorate_network::client::{
     Authorization, Client, ClientRequest, Endpoint, HttpResponse, TransportError, Trust,
     encode_component,
 };
-use crate::env::{NextStep, Step, Worker, metrics};
-use crate::node::config::Vault;
-use crate::node::start::Node;
-use crate::registry::KeyName;
+use quorate_registry::KeyName;
 
 use super::health::{Operation, VaultHealth, outcome_label};
 use super::token::{Lease, VaultToken};
@@ -53,7 +53,7 @@ static TOKEN_TTL: LazyLock<IntGauge> = LazyLock::new(|| {
 });
 
 /// This node's connection to Vault.
-pub(in crate::node) struct VaultClient {
+pub(crate) struct VaultClient {
     client: Client,
     endpoint: Endpoint,
     mount: String,
@@ -95,7 +95,7 @@ impl VaultClient {
     ///
     /// # Errors
     /// Returns an error if the configuration is invalid.
-    pub(in crate::node) fn of(vault: &Vault, node: &Node) -> anyhow::Result<Option<Arc<Self>>> {
+    pub(crate) fn of(vault: &Vault, node: &Node) -> anyhow::Result<Option<Arc<Self>>> {
         let Some(url) = &vault.url else { return Ok(None) };
         let uri: Uri =
             url.parse().with_context(|| format!("vault.url '{url}' is not a valid URL"))?;
@@ -206,7 +206,7 @@ impl VaultClient {
                 Ok(response) => lease = lease.after_renewal(&response),
                 // The token has reached its maximum lifetime, and stays valid until it expires.
                 Err(KmsError::KeyUnusable(reason)) => {
-                    tracing::warn!(reason, "Vault did not renew the token");
+                    log::warn!(reason, "Vault did not renew the token");
                 }
                 Err(error) => return Err(error),
             }
@@ -246,7 +246,7 @@ impl VaultClient {
     }
 
     /// Returns the worker that reloads and renews the token and keeps the health finding current.
-    pub(in crate::node) fn watcher(self: &Arc<Self>) -> Worker {
+    pub(crate) fn watcher(self: &Arc<Self>) -> Worker {
         let step: Step<Weak<Self>> =
             |client| async move { Some(client.upgrade()?.check().await) }.boxed();
         Worker::new("vault", NextStep::now(), Arc::downgrade(self), step)

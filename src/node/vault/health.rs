@@ -13,13 +13,13 @@ use parking_lot::Mutex;
 use prometheus::IntGaugeVec;
 use tokio::sync::Notify;
 
-use crate::admin::{Finding, HealthLevel};
-use crate::catalog::{KmsError, vault_key_version};
-use crate::env::{Clock, Monotonic, metrics};
-use crate::membership::{Gossip, Liveness, PeerState};
-use crate::node::admin::health::codes::HealthCode;
-use crate::node::admin::status::name_of;
-use crate::registry::KeyName;
+use crate::admin::health::codes::HealthCode;
+use crate::admin::status::name_of;
+use quorate_admin::admin_api::{Finding, HealthLevel};
+use quorate_base::env::{Clock, Monotonic, log, metrics};
+use quorate_catalog::{KmsError, vault_key_version};
+use quorate_cluster::membership::{Gossip, Liveness, PeerState};
+use quorate_registry::KeyName;
 
 /// The gossip key for the node's worst fault. The value is `LEVEL KIND MESSAGE`, or empty if there
 /// is no fault.
@@ -168,7 +168,7 @@ impl State {
             (Some(new), old) if old.as_ref().map(label) != Some(label(new)) => {
                 log(&description, new)
             }
-            (None, Some(_)) => tracing::info!("Vault is available again"),
+            (None, Some(_)) => log::info!("Vault is available again"),
             _ => {}
         }
         self.general = general.cloned();
@@ -179,7 +179,7 @@ impl State {
                 self.add_fault(operation, error, now);
             }
             _ if self.faults.remove(&description).is_some() => {
-                tracing::info!(operation = description, "a Vault operation succeeded again");
+                log::info!(operation = description, "a Vault operation succeeded again");
             }
             _ => {}
         }
@@ -226,7 +226,7 @@ impl State {
 
 fn log(operation: &str, error: &KmsError) {
     let FaultKind { code, remedy, .. } = kind_of(error);
-    tracing::error!(code = code.name(), operation, %error, remedy, "a Vault request failed");
+    log::error!(code = code.name(), operation, %error, remedy, "a Vault request failed");
 }
 
 /// The tracker that records and publishes this node's Vault faults.
@@ -284,7 +284,7 @@ impl VaultHealth {
 
 /// Returns one finding for each kind of fault that the nodes report, with the message of the most
 /// severe report.
-pub(in crate::node) fn findings(peers: &[PeerState]) -> Vec<Finding> {
+pub(crate) fn findings(peers: &[PeerState]) -> Vec<Finding> {
     let finding = |kind: FaultKind| {
         let report_of = |peer: &PeerState| {
             let (level, rest) = peer.facts.get(GOSSIP_KEY)?.split_once(' ')?;

@@ -7,9 +7,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use crate::env::{Tasks, blocking};
-use crate::node::config::Secret;
-use crate::types::{decode_text, trim_value};
+use crate::config::Secret;
+use quorate_base::env::{Tasks, blocking, log};
+use quorate_base::types::{decode_text, trim_value};
 
 /// The shortest time between two checks of a token that is about to expire.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(500);
@@ -59,11 +59,11 @@ impl VaultToken {
             std::mem::replace(&mut state.is_file_unusable, matches!(read, Some(Err(_))));
         match read {
             Some(Ok(token)) if token != state.token => {
-                tracing::info!(%file, "loaded a new Vault token");
+                log::info!(%file, "loaded a new Vault token");
                 (state.token, state.was_looked_up) = (token, false);
             }
             Some(Err(error)) if !was_unusable => {
-                tracing::warn!(%file, error, "could not read the Vault token file; kept the previous token");
+                log::warn!(%file, error, "could not read the Vault token file; kept the previous token");
             }
             _ => {}
         }

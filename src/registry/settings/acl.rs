@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::registry::records::OwnerId;
+use crate::records::OwnerId;
 
 /// Recipient of a grant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

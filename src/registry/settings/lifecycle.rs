@@ -5,14 +5,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::env::UnixMillis;
+use quorate_base::env::UnixMillis;
 
 use super::class::StorageClass;
 use super::is_default;
 use super::tags::Tags;
-
-#[doc(hidden)]
-pub use crate::aliases::registry_settings_lifecycle::*;
 
 /// Length of a lifecycle day. Tests use shorter days.
 pub const DAY: Duration = Duration::from_secs(24 * 3_600);
@@ -361,7 +358,7 @@ mod tests {
         TransitionTime, VersionPosition, class_due, common_prefix, due_after, expiry, is_expired,
         is_upload_expired, upload_expiry,
     };
-    use crate::env::UnixMillis;
+    use quorate_base::env::UnixMillis;
     use std::time::Duration;
 
     const SHORT_DAY: Duration = Duration::from_secs(10);

@@ -32,7 +32,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::Code;
+use quorate_base::types::Code;
 
 use super::records::OwnerId;
 
@@ -57,9 +57,6 @@ pub use subscriptions::{
 };
 pub use tags::{InvalidTag, Tags};
 pub use website::{KeyReplacement, RoutingRule, Website, WebsiteDocuments, WebsiteProtocol};
-
-#[doc(hidden)]
-pub use crate::aliases::registry_settings::*;
 
 /// The settings of one bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,7 +112,7 @@ pub struct BucketSettings {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub logging: Option<AccessLogging>,
     /// Destinations of the bucket's changes. Only
-    /// [`Registry::change_settings_fenced`](crate::registry::Registry::change_settings_fenced) may
+    /// [`Registry::change_settings_fenced`](crate::Registry::change_settings_fenced) may
     /// change them.
     #[serde(skip_serializing_if = "Subscriptions::is_empty")]
     pub subscriptions: Subscriptions,
@@ -235,9 +232,9 @@ pub enum SettingsChange {
 
 impl SettingsChange {
     /// Returns whether this setting is unknown to releases that do not publish
-    /// [`SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES). Such
+    /// [`SUPPORTS_STORAGE_FEATURES`](quorate_cluster::membership::facts::SUPPORTS_STORAGE_FEATURES). Such
     /// releases would drop the setting when they change another setting.
-    pub(in crate::registry) fn is_unknown_to_old_releases(&self) -> bool {
+    pub(crate) fn is_unknown_to_old_releases(&self) -> bool {
         match self {
             Self::Class(_) | Self::Encryption(Some(_)) | Self::Code(_) => true,
             Self::Lifecycle(rules, _) => rules.iter().any(LifecycleRule::moves),
@@ -248,9 +245,9 @@ impl SettingsChange {
     }
 
     /// Returns a description of the setting if it needs [upgraded
-    /// members](crate::registry::Registry::require_upgraded_members). An older node would not
+    /// members](crate::Registry::require_upgraded_members). An older node would not
     /// enforce such a setting, or would deny every request because it cannot parse the policy.
-    pub(in crate::registry) fn needs_upgraded_members(&self) -> Option<&'static str> {
+    pub(crate) fn needs_upgraded_members(&self) -> Option<&'static str> {
         match self {
             Self::Encryption(Some(rule)) if rule.blocks_customer_keys() => Some("blocking SSE-C"),
             Self::Policy(Some(policy)) | Self::PolicyAsGiven(policy, _)
@@ -353,7 +350,7 @@ mod tests {
     use super::{
         BucketSettings, OwnerId, Policy, PublicAccessBlock, Right, Rights, SettingsChange, Tags,
     };
-    use crate::codec::{decode_message, encode_message};
+    use quorate_base::codec::{decode_message, encode_message};
 
     #[test]
     fn changing_one_setting_preserves_the_others() {

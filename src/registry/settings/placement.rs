@@ -17,7 +17,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::env::UnixMillis;
+use quorate_base::env::UnixMillis;
 
 use super::{BucketSettings, ChangeSource, Purpose, SubscriptionRules};
 

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::env::UnixMillis;
-use crate::env::mutation::{Mutation, is_planted};
+use quorate_base::env::UnixMillis;
+use quorate_base::env::mutation::{Mutation, is_planted};
 
 use super::placement::{Freeze, Placement, PlacementMode, Verification};
 
@@ -256,7 +256,7 @@ impl Placement {
 #[cfg(test)]
 mod tests {
     use super::{Freeze, Placement, PlacementChange, PlacementConflict, UnixMillis};
-    use crate::registry::settings::SiteAccess;
+    use crate::settings::SiteAccess;
 
     fn freeze(since: u64) -> Freeze {
         Freeze { to: "b".to_owned(), since: UnixMillis(since), until: UnixMillis(since + 1) }

@@ -5,7 +5,7 @@ use std::ops::{Add, AddAssign, Sub};
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{ByteCount, counted};
+use quorate_base::types::{ByteCount, counted};
 
 /// Object count and total size. Each version counts as an object. Replicas and fragments do not add
 /// to the size.

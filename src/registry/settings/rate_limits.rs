@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::types::{ByteCount, counted};
+use quorate_base::types::{ByteCount, counted};
 
 /// The lowest limit on bytes per second. At lower rates, clients would time out between the pieces
 /// of a transfer.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::env::UnixMillis;
+use quorate_base::env::UnixMillis;
 
 use super::class::StorageClass;
 use super::subscriptions::{ObjectChange, Subscription, SubscriptionRules};

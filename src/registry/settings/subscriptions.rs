@@ -10,8 +10,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::env::UnixMillis;
-use crate::env::mutation::{Mutation, is_planted};
+use quorate_base::env::UnixMillis;
+use quorate_base::env::mutation::{Mutation, is_planted};
 
 use super::event_kind::EventKind;
 use super::notification::NotificationRule;
@@ -265,7 +265,7 @@ impl Subscriptions {
     }
 
     /// Assigns IDs and times to the subscriptions that the bucket epoch `epoch` introduces.
-    pub(crate) fn assign_ids(&mut self, epoch: u64, now: UnixMillis) {
+    pub fn assign_ids(&mut self, epoch: u64, now: UnixMillis) {
         let new = self.0.iter_mut().filter(|it| it.id == SubscriptionId::UNASSIGNED);
         for (subscription, index) in new.zip(1..) {
             subscription.id = SubscriptionId((epoch << INDEX_BITS) | index);

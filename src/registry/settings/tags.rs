@@ -148,7 +148,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::{InvalidTag, Tags};
-    use crate::codec::{decode_message, encode_message};
+    use quorate_base::codec::{decode_message, encode_message};
 
     fn owned((key, value): (&str, &str)) -> (String, String) {
         (key.into(), value.into())

@@ -18,13 +18,13 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde::{Deserialize, Serialize};
 
-use crate::env::UnixMillis;
-use crate::registry::error::RegistryError;
-use crate::registry::iam::Secret;
-use crate::registry::records::BucketRecord;
-use crate::registry::service::Registry;
-use crate::registry::settings::Purpose;
-use crate::registry::settings::policy::AccountNumber;
+use crate::error::RegistryError;
+use crate::identities::Secret;
+use crate::records::BucketRecord;
+use crate::service::Registry;
+use crate::settings::Purpose;
+use crate::settings::policy::AccountNumber;
+use quorate_base::env::UnixMillis;
 
 pub use url::{InvalidTargetUrl, Protocol, TargetUrl};
 

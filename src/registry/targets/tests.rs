@@ -3,9 +3,9 @@
 use proptest::prelude::{ProptestConfig, prop_assert, prop_assert_eq, proptest};
 use proptest::test_runner::RngSeed;
 
-use crate::registry::records::BucketRecord;
-use crate::registry::settings::policy::AccountNumber;
-use crate::replication::Level;
+use crate::records::BucketRecord;
+use crate::settings::policy::AccountNumber;
+use quorate_cluster::tables::Level;
 
 use super::{Target, TargetUrl, matches_pattern, parse_target_arn};
 

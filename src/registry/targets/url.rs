@@ -10,7 +10,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::auth::percent;
+use quorate_network::signature::percent;
 
 /// The maximum length of a URL, in bytes.
 const URL_BYTES_MAX: usize = 4096;

@@ -25,12 +25,12 @@ use super::record::HEADER_BYTES;
 use super::request::Work;
 use super::usage::{Move, SegmentUsage};
 use super::{FragmentKey, SegmentNumber, saturating_u64};
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::probe;
-use crate::store::error::StoreError;
-use crate::store::meta::Visit;
-use crate::store::metrics::{BYTES_COMPACTED, BYTES_FREED, SEGMENTS_REMOVED};
-use crate::types::{ByteCount, ExtentId};
+use crate::error::StoreError;
+use crate::meta::Visit;
+use crate::metrics::{BYTES_COMPACTED, BYTES_FREED, SEGMENTS_REMOVED};
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{log, probe};
+use quorate_base::types::{ByteCount, ExtentId};
 
 /// Maximum number of extents moved in one step.
 const EXTENTS_MAX: usize = 4096;
@@ -569,7 +569,7 @@ impl Inner {
                 self.usage.restore(number, segment);
                 return Err(error);
             }
-            tracing::info!(segment = number.0, bytes = segment.length, "removed a dead segment");
+            log::info!(segment = number.0, bytes = segment.length, "removed a dead segment");
             SEGMENTS_REMOVED.inc();
             probe::sometimes("a dead segment is removed");
             BYTES_FREED.inc_by(segment.length);

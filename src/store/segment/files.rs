@@ -7,9 +7,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::SegmentNumber;
-use crate::store::descriptors::segment_files_max;
-use crate::store::disk::{Create, Disk, DiskFile};
-use crate::store::error::StoreError;
+use crate::descriptors::segment_files_max;
+use crate::disk::{Create, Disk, DiskFile};
+use crate::error::StoreError;
 
 pub(super) struct SegmentFiles {
     disk: Arc<dyn Disk>,

@@ -25,8 +25,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 
 use super::files::SegmentFiles;
-use crate::store::disk::DiskSpace;
-use crate::store::error::StoreError;
+use crate::disk::DiskSpace;
+use crate::error::StoreError;
+use quorate_base::env::log;
 
 /// The reserve is capped at the disk size divided by this value, so that a small disk remains
 /// usable.
@@ -167,14 +168,14 @@ impl Headroom {
             let free = estimate.free();
             match is_rejecting {
                 true => {
-                    tracing::warn!(
+                    log::warn!(
                         free,
                         reserved,
                         "started rejecting client writes other than deletes because a disk is \
                          nearly full"
                     )
                 }
-                false => tracing::info!(
+                false => log::info!(
                     free,
                     reserved,
                     "resumed accepting client writes because the disk has free space again"

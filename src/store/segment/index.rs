@@ -10,7 +10,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::record::{HEADER_LENGTH, RecordAddress};
 use super::{FragmentKey, SegmentNumber};
-use crate::types::{DiskId, ExtentId};
+use quorate_base::types::{DiskId, ExtentId};
 
 const ROW_FORMAT: u16 = 1;
 const POSITION_FORMAT: u16 = 1;

@@ -12,9 +12,9 @@ use super::index::{
 };
 use super::log::SegmentLog;
 use super::recovery::INCOMPLETE;
-use crate::store::error::StoreError;
-use crate::store::meta::{Batch, Family, KeyRange, MetaStore, Visit, next_prefix};
-use crate::types::{DiskId, ExtentId};
+use crate::error::StoreError;
+use crate::meta::{Batch, Family, KeyRange, MetaStore, Visit, next_prefix};
+use quorate_base::types::{DiskId, ExtentId};
 
 /// An extent or fragment that is stored on this disk, possibly corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

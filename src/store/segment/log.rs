@@ -20,14 +20,14 @@ use super::unregistered::UnregisteredQueue;
 use super::usage::UsageTracker;
 use super::writer::Writer;
 use super::{FragmentKey, SealedExtent, SegmentOptions, SegmentStats, rejection_error};
-use crate::codec::Crc32c;
-use crate::env::{TaskHandle, Tasks, blocking};
-use crate::store::disk::{Disk, DiskSpace};
-use crate::store::driver::{self, QueuedWriter};
-use crate::store::error::StoreError;
-use crate::store::meta::{Batch, MetaStore};
-use crate::store::metrics::SEGMENT_LATENCY;
-use crate::types::{DiskId, ExtentId};
+use crate::disk::{Disk, DiskSpace};
+use crate::driver::{self, QueuedWriter};
+use crate::error::StoreError;
+use crate::meta::{Batch, MetaStore};
+use crate::metrics::SEGMENT_LATENCY;
+use quorate_base::codec::Crc32c;
+use quorate_base::env::{TaskHandle, Tasks, blocking};
+use quorate_base::types::{DiskId, ExtentId};
 
 /// Maximum size of an extent record in bytes.
 const RECORD_BYTES_MAX: usize = 1 << 20;

@@ -118,8 +118,8 @@ pub use reader::{CachedExtent, CheckedChunk};
 pub use recovery::{CorruptSpan, RecoveryReport, TornTail};
 
 use super::error::StoreError;
-use crate::types::{ByteCount, DiskId, ExtentId};
 use bytes::Bytes;
+use quorate_base::types::{ByteCount, DiskId, ExtentId};
 
 /// The identifier of one fragment of an extent. A replicated extent has only fragment 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,13 +9,13 @@ use super::files::SegmentFiles;
 use super::index::{ChunkLocation, IndexRow, Runs, chunks_key, extent_key};
 use super::record::{HEADER_BYTES, PAYLOAD_BYTES_MAX, RecordHeader, RecordKind};
 use super::{FragmentKey, SealedExtent, saturating_u64};
-use crate::codec::Crc32c;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::probe;
-use crate::store::error::StoreError;
-use crate::store::meta::{Cached, Family, MetaStore};
-use crate::store::metrics::{BYTES_READ, BYTES_READ_CACHED, CORRUPT_READS};
-use crate::types::DiskId;
+use crate::error::StoreError;
+use crate::meta::{Cached, Family, MetaStore};
+use crate::metrics::{BYTES_READ, BYTES_READ_CACHED, CORRUPT_READS};
+use quorate_base::codec::Crc32c;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{log, probe};
+use quorate_base::types::DiskId;
 
 /// Maximum bytes that one multi-chunk read returns. A single chunk may exceed it.
 const READ_BYTES_MAX: u64 = 4 << 20;
@@ -110,7 +110,7 @@ impl Reader {
             if current == *runs {
                 CORRUPT_READS.inc();
                 probe::sometimes("a corrupt chunk is detected");
-                tracing::warn!(%error, extent = %key.extent, fragment = key.fragment, chunk,
+                log::warn!(%error, extent = %key.extent, fragment = key.fragment, chunk,
                     "chunk verification failed");
                 return Err(error);
             }
@@ -139,7 +139,7 @@ impl Reader {
             if bytes > budget && !read.is_empty() {
                 break;
             }
-            tracing::trace!(extent = %key.extent, last = last.address.offset, bytes, "started reading a span of chunks");
+            log::trace!(extent = %key.extent, last = last.address.offset, bytes, "started reading a span of chunks");
             let count = self.read_span(key, next, &span, runs, &mut read);
             if count < span.len() {
                 break;

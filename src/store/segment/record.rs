@@ -3,8 +3,8 @@
 //! All integers are little-endian. Any change to a format requires a new format number.
 
 use super::{FragmentKey, SegmentNumber};
-use crate::codec::Crc32c;
-use crate::types::{DiskId, ExtentId};
+use quorate_base::codec::Crc32c;
+use quorate_base::types::{DiskId, ExtentId};
 
 /// Size in bytes of a record header, and also of the file header.
 pub(super) const HEADER_BYTES: usize = 40;
@@ -159,8 +159,8 @@ fn read_u32(bytes: &[u8; HEADER_BYTES], at: usize) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::{FragmentKey, RecordAddress, RecordHeader, RecordKind, SegmentNumber};
-    use crate::codec::Crc32c;
-    use crate::types::{DiskId, ExtentId};
+    use quorate_base::codec::Crc32c;
+    use quorate_base::types::{DiskId, ExtentId};
 
     const DISK: DiskId = DiskId::from_bytes([7; 16]);
     const HERE: RecordAddress = RecordAddress { segment: SegmentNumber(3), offset: 4096 };

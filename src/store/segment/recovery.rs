@@ -16,13 +16,13 @@ use super::scan::{BadSpan, FoundSeal, LostRecords, SegmentScan, scan};
 use super::shared_index::SharedIndex;
 use super::tail_rewrite::rewrite_tail;
 use super::{FragmentKey, SegmentNumber};
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::probe;
-use crate::store::disk::Create;
-use crate::store::error::StoreError;
-use crate::store::meta::{Batch, Durability, Family, MetaStore};
-use crate::store::metrics::CORRUPT_SPANS;
-use crate::types::{DiskId, ExtentId};
+use crate::disk::Create;
+use crate::error::StoreError;
+use crate::meta::{Batch, Durability, Family, MetaStore};
+use crate::metrics::CORRUPT_SPANS;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{log, probe};
+use quorate_base::types::{DiskId, ExtentId};
 
 /// Maximum number of corrupt spans, and of suspect extents, listed in a report. Further spans are
 /// only counted.
@@ -146,7 +146,7 @@ fn remove_unused(
     }
     let found = scan(files.disk().open(&last.file_name(), Create::MustExist)?, disk, last, 0)?;
     if found.header == FileHeader::Corrupt && found.seals.is_empty() {
-        tracing::warn!(segment = last.0, "removed a segment whose creation was interrupted");
+        log::warn!(segment = last.0, "removed a segment whose creation was interrupted");
         files.disk().remove(&last.file_name())?;
         files.disk().sync_folder()?;
         numbers.pop();
@@ -219,7 +219,7 @@ impl Recovery<'_> {
                 offset: truncate_at,
                 bytes: found.length - truncate_at,
             });
-            tracing::warn!(
+            log::warn!(
                 segment = number.0,
                 offset = truncate_at,
                 bytes = found.length - truncate_at,
@@ -263,7 +263,7 @@ impl Recovery<'_> {
 
     fn record_corruption(&mut self, segment: SegmentNumber, start: u64, end: u64) {
         CORRUPT_SPANS.inc();
-        tracing::error!(segment = segment.0, start, end, disk = %self.disk,
+        log::error!(segment = segment.0, start, end, disk = %self.disk,
             "found corruption in the segment log; the affected data must be repaired from other \
              replicas");
         self.report.damage_count += 1;
@@ -356,7 +356,7 @@ impl Recovery<'_> {
         if let Some(before) = &before
             && !self.is_intact(&seal, Some(before))?
         {
-            tracing::warn!(extent = %seal.key.extent, fragment = seal.key.fragment,
+            log::warn!(extent = %seal.key.extent, fragment = seal.key.fragment,
                 "retained an extent's older bytes because the newer bytes were lost in a crash");
             return Ok(());
         }

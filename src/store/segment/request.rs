@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use crate::codec::Crc32c;
-use crate::store::error::StoreError;
+use crate::error::StoreError;
+use quorate_base::codec::Crc32c;
 
 use super::headroom::WriteSource;
 use super::index::ChunkLocation;

@@ -11,9 +11,9 @@ use super::record::{
     decode_file_header,
 };
 use super::{FragmentKey, SegmentNumber, saturating_u64};
-use crate::store::disk::DiskFile;
-use crate::store::error::StoreError;
-use crate::types::DiskId;
+use crate::disk::DiskFile;
+use crate::error::StoreError;
+use quorate_base::types::DiskId;
 
 /// Size of the read-ahead window in bytes.
 const WINDOW_BYTES: usize = 1 << 20;

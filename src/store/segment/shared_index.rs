@@ -18,9 +18,9 @@ use super::FragmentKey;
 use super::index::{chunks_key, disk_in_chunks_key, extent_key};
 use super::unregistered::UnregisteredQueue;
 use super::usage::UsageTracker;
-use crate::store::error::StoreError;
-use crate::store::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
-use crate::types::DiskId;
+use crate::error::StoreError;
+use crate::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
+use quorate_base::types::DiskId;
 
 /// The state that a log shares with the other logs of its node.
 #[derive(Clone)]

@@ -12,8 +12,8 @@
 
 use std::ops::Range;
 
-use crate::store::disk::DiskFile;
-use crate::store::error::StoreError;
+use crate::disk::DiskFile;
+use crate::error::StoreError;
 
 /// Bytes rewritten per write call.
 const WINDOW_BYTES: u64 = 1 << 20;

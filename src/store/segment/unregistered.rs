@@ -19,8 +19,8 @@ use tokio::sync::Notify;
 
 use super::FragmentKey;
 use super::index::{extent_key, parse_extent_key};
-use crate::store::error::StoreError;
-use crate::store::meta::{Family, KeyRange, MetaStore, Visit};
+use crate::error::StoreError;
+use crate::meta::{Family, KeyRange, MetaStore, Visit};
 
 /// Maximum number of keys in memory. It exceeds the number that any caller requests at once.
 const KEYS_MAX: usize = 1 << 16;
@@ -120,8 +120,8 @@ impl UnregisteredQueue {
 #[cfg(test)]
 mod tests {
     use super::{FragmentKey, UnregisteredQueue, extent_key};
-    use crate::store::{Batch, Durability, Family, MetaOptions, MetaStore, RocksMeta};
-    use crate::types::ExtentId;
+    use crate::{Batch, Durability, Family, MetaOptions, MetaStore, RocksMeta};
+    use quorate_base::types::ExtentId;
 
     fn key(number: u8) -> FragmentKey {
         FragmentKey { extent: ExtentId::from_bytes([number; 16]), fragment: 0 }

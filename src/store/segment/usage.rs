@@ -24,9 +24,10 @@ use super::index::{
 };
 use super::record::HEADER_LENGTH;
 use super::{FragmentKey, SegmentNumber, SegmentStats};
-use crate::store::error::StoreError;
-use crate::store::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
-use crate::types::DiskId;
+use crate::error::StoreError;
+use crate::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
+use quorate_base::env::log;
+use quorate_base::types::DiskId;
 
 /// Estimated size of a seal in bytes; a seal with a long object key is about 1 KiB. Seals must
 /// count as live bytes, because compaction writes a new seal for each moved extent. Otherwise a
@@ -179,7 +180,7 @@ impl UsageTracker {
             // Corruption here must not prevent startup. Compaction checks every row itself before
             // it removes a segment.
             Err(error @ StoreError::Damaged { .. }) => {
-                tracing::error!(%error, "failed to count the live bytes of the segments");
+                log::error!(%error, "failed to count the live bytes of the segments");
             }
             other => other?,
         }

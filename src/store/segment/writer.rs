@@ -7,13 +7,13 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::codec::Crc32c;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::env::probe;
-use crate::store::disk::DiskFile;
-use crate::store::error::StoreError;
-use crate::store::meta::{Batch, Durability, Family, MetaStore};
-use crate::store::metrics::{BYTES_APPENDED, SEALS, SEGMENT_SYNCS};
+use crate::disk::DiskFile;
+use crate::error::StoreError;
+use crate::meta::{Batch, Durability, Family, MetaStore};
+use crate::metrics::{BYTES_APPENDED, SEALS, SEGMENT_SYNCS};
+use quorate_base::codec::Crc32c;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{log, probe};
 
 use super::cache_eviction::{range_to_evict, remaining_range_to_evict};
 use super::files::SegmentFiles;
@@ -197,7 +197,7 @@ impl Writer {
         if !self.open.contains_key(&key) && self.open.len() >= self.options.open_extents_max {
             // The writer does not track this extent, so sealing it later fails because its chunks
             // are missing.
-            tracing::warn!(extent = %key.extent, "rejected an extent because too many extents are being written");
+            log::warn!(extent = %key.extent, "rejected an extent because too many extents are being written");
             return;
         }
         let length = u32::try_from(payload.len()).unwrap_or(u32::MAX);
@@ -382,7 +382,7 @@ impl Writer {
         // A failure to create the file loses no data, so the log keeps running and the next write
         // retries.
         let file = self.files.create(number).inspect_err(|error| {
-            tracing::error!(%error, segment = number.0, "failed to create a segment");
+            log::error!(%error, segment = number.0, "failed to create a segment");
         })?;
         match self.initialize_segment(&*file, number) {
             Ok(()) => {}
@@ -450,7 +450,7 @@ impl Writer {
             (error @ StoreError::Full { .. }, Ok(())) => error,
             (StoreError::Full { .. }, Err(error)) | (error, _) => stop(&mut self.stopped, error),
         };
-        tracing::error!(%error, bytes = length, "failed to write chunks");
+        log::error!(%error, bytes = length, "failed to write chunks");
         for key in keys {
             if let Some(extent) = self.open.get_mut(&key) {
                 extent.failed = Some(error.clone());
@@ -527,7 +527,7 @@ fn reply_to_copies(
 /// Stops the writer, because the contents of the disk are now unknown.
 fn stop(stopped: &mut Option<StoreError>, error: StoreError) -> StoreError {
     let error = error.into_stopped();
-    tracing::error!(%error, "segment log stopped");
+    log::error!(%error, "segment log stopped");
     stopped.get_or_insert(error).clone()
 }
 

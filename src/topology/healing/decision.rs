@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::consensus::majority;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::ring::{Capacity, Layout, Member};
-use crate::topology::catch_up::is_rebalancing;
-use crate::types::NodeId;
+use crate::catch_up::is_rebalancing;
+use quorate_base::consensus::majority;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::ring::{Capacity, Layout, Member};
+use quorate_base::types::NodeId;
 
 use super::guards::{self, DiskUsage, Schemes};
 use super::hold::Hold;

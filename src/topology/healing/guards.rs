@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::consensus::tolerated_failures;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::reconfiguration::ReplicaAssignments;
-use crate::replication::ReplicaSet;
-use crate::ring::{Layout, Partition};
-use crate::topology::service::DEFAULT_REPLICATION_FACTOR;
-use crate::types::{Code, NodeId, Zone};
+use crate::service::DEFAULT_REPLICATION_FACTOR;
+use quorate_base::consensus::tolerated_failures;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::reconfiguration::ReplicaAssignments;
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::{Code, NodeId, Zone};
+use quorate_cluster::tables::ReplicaSet;
 
 use super::hold::Hold;
 

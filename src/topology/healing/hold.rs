@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::types::{Code, NodeId, Zone};
+use quorate_base::types::{Code, NodeId, Zone};
 
 /// The reason why a member that is down is not marked out, or why a member that has returned is not
 /// taken back in.

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use crate::membership::facts;
-use crate::ring::{Layout, LayoutDraft};
-use crate::topology::plan::with_rebalance_change;
-use crate::topology::proposal::TopologyError;
-use crate::topology::service::Topology;
+use crate::plan::with_rebalance_change;
+use crate::proposal::TopologyError;
+use crate::service::Topology;
+use quorate_base::ring::{Layout, LayoutDraft};
+use quorate_cluster::membership::facts;
 
 use super::report::HealingReport;
 
@@ -64,11 +64,7 @@ impl Topology {
 
     /// Puts the members into maintenance whose state the cancellation `next` reverts. Otherwise the
     /// cancelled plan would start again at once.
-    pub(in crate::topology) fn hold_cancelled_members(
-        &self,
-        layout: &Layout,
-        next: &mut LayoutDraft,
-    ) {
+    pub(crate) fn hold_cancelled_members(&self, layout: &Layout, next: &mut LayoutDraft) {
         let until = self.time_after(AFTER_CANCELLATION);
         for node in layout.members().iter().map(|member| member.node) {
             if layout.course().automatic && layout.course().is_out(node) != next.course.is_out(node)

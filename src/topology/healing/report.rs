@@ -6,11 +6,11 @@ use std::time::Duration;
 use prometheus::IntGaugeVec;
 use serde::{Deserialize, Serialize};
 
-use crate::env::metrics;
-use crate::membership::Liveness;
-use crate::ring::{Layout, Member};
-use crate::topology::service::Topology;
-use crate::types::{ByteCount, NodeId, Zone};
+use crate::service::Topology;
+use quorate_base::env::metrics;
+use quorate_base::ring::{Layout, Member};
+use quorate_base::types::{ByteCount, NodeId, Zone};
+use quorate_cluster::membership::Liveness;
 
 use super::hold::Hold;
 
@@ -76,7 +76,7 @@ impl Topology {
     #[must_use]
     pub fn healing_report(&self, layout: &Layout) -> HealingReport {
         let (down, names) = (self.down_members(layout), self.coordinator.peers().names());
-        let name = |node| crate::types::name_of(&names, node);
+        let name = |node| quorate_base::types::name_of(&names, node);
         let (healing, now) = (&layout.course().healing, self.coordinator.site().time_of_day().0);
         let state = self.healer.state.lock();
         let describe = |member: &Member| {

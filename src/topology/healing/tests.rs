@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::env::Monotonic;
-use crate::ring::{
+use crate::catch_up::is_rebalancing;
+use crate::review::reduced_redundancy;
+use quorate_base::env::Monotonic;
+use quorate_base::ring::{
     Capacity, Layout, Member, MemberChange, OutMember, Partition, PartitionCount, Reassignment,
     Rebalance,
 };
-use crate::topology::catch_up::is_rebalancing;
-use crate::topology::review::reduced_redundancy;
-use crate::types::{ClusterId, Code, NodeId, Zone};
+use quorate_base::types::{ClusterId, Code, NodeId, Zone};
 
 use super::decision::{Decision, Situation, decide};
 use super::guards::{DiskUsage, Schemes};

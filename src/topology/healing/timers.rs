@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::env::Monotonic;
-use crate::env::mutation::{Mutation, is_planted};
-use crate::ring::Layout;
-use crate::types::NodeId;
+use quorate_base::env::Monotonic;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::ring::Layout;
+use quorate_base::types::NodeId;
 
 use super::guards::widespread_outage;
 
@@ -49,7 +49,7 @@ impl Default for HealingSettings {
 
 /// One metadata voter's view of the members, by its own clock and its own settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::topology) struct VoterView {
+pub(crate) struct VoterView {
     /// The members that the voter cannot reach.
     pub(super) down: BTreeSet<NodeId>,
     /// The time until the voter agrees to mark each of these members out.

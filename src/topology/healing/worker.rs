@@ -10,13 +10,13 @@ use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 use tokio::sync::Notify;
 
-use crate::env::{NextStep, Step, Worker, metrics, probe};
-use crate::membership::{PeerState, facts};
-use crate::ring::{Layout, LayoutVersion, OutMember};
-use crate::topology::plan::{Plan, has_startup_facts};
-use crate::topology::proposal::TopologyError;
-use crate::topology::service::Topology;
-use crate::types::NodeId;
+use crate::plan::{Plan, has_startup_facts};
+use crate::proposal::TopologyError;
+use crate::service::Topology;
+use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
+use quorate_base::ring::{Layout, LayoutVersion, OutMember};
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::{PeerState, facts};
 
 use super::decision::{Decision, Situation, decide, failed_members, returned_members};
 use super::guards::{DiskUsage, Schemes};
@@ -38,7 +38,7 @@ const PLACEMENT_RETRY_TICKS: u32 = 12;
 
 /// This node's in-memory self-healing state.
 #[derive(Default)]
-pub(in crate::topology) struct Healer {
+pub(crate) struct Healer {
     pub(super) state: Mutex<HealerState>,
     wake: Arc<Notify>,
 }
@@ -116,7 +116,7 @@ impl Topology {
             false => self.commit_decision(&layout, &decision).await,
         };
         if let Err(error) = &result {
-            tracing::debug!(%error, "failed to commit a self-healing change; will retry");
+            log::debug!(%error, "failed to commit a self-healing change; will retry");
         }
         next.telling(&result)
     }
@@ -131,7 +131,7 @@ impl Topology {
     }
 
     /// Returns this node's view as a metadata voter.
-    pub(in crate::topology) fn own_view(&self, layout: &Layout) -> VoterView {
+    pub(crate) fn own_view(&self, layout: &Layout) -> VoterView {
         let down = self.down_members(layout);
         let state = self.healer.state.lock();
         state.timers.view(state.settings, layout, down)
@@ -206,18 +206,18 @@ impl Topology {
         for node in &decision.mark_out {
             probe::sometimes("a member is marked out");
             CHANGES.with_label_values(&["out"]).inc();
-            tracing::warn!(name = self.name(*node), "marked a member out because it stayed down");
+            log::warn!(name = self.name(*node), "marked a member out because it stayed down");
         }
         for node in &decision.take_in {
             probe::sometimes("a member is taken back in");
             CHANGES.with_label_values(&["in"]).inc();
-            tracing::info!(name = self.name(*node), "took a returned member back in");
+            log::info!(name = self.name(*node), "took a returned member back in");
         }
         Ok(())
     }
 
     /// Returns whether a member that is out has returned and has partitions left to hand off.
-    pub(in crate::topology) fn has_returned_leaver(&self, layout: &Layout) -> bool {
+    pub(crate) fn has_returned_leaver(&self, layout: &Layout) -> bool {
         let rebalance = layout.course();
         let mut returned = rebalance.healing.out.keys().filter(|node| self.is_up(**node));
         returned.any(|node| rebalance.shifts.values().any(|it| it.leaving.contains(node)))

@@ -1,6 +1,6 @@
 //! A model check of reconfiguration under client load. It runs the production rules of
-//! `quorate::reconfiguration`, with the production acceptor and proposer, on one key through
-//! several consecutive changes. The comment of `quorate::reconfiguration` lists what the model does
+//! `quorate_base::reconfiguration`, with the production acceptor and proposer, on one key through
+//! several consecutive changes. The comment of `quorate_base::reconfiguration` lists what the model does
 //! not cover.
 //!
 //! In every state, the history of client results must be linearizable, even if a new read from any

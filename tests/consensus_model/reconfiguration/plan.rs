@@ -1,12 +1,12 @@
 //! Configurations of the reconfiguration model. A plan lists the replicas of each epoch, the
 //! operations, and at most one deliberately broken rule.
 
-use quorate::causality::HybridTime;
-use quorate::consensus::rules::Rules;
-use quorate::consensus::{Ballot, majority};
-use quorate::reconfiguration::{ProposedReplica, ReplicaAssignments};
-use quorate::ring::{Epoch, LayoutVersion};
-use quorate::types::DiskId;
+use quorate_base::causality::HybridTime;
+use quorate_base::consensus::rules::Rules;
+use quorate_base::consensus::{Ballot, majority};
+use quorate_base::reconfiguration::{ProposedReplica, ReplicaAssignments};
+use quorate_base::ring::{Epoch, LayoutVersion};
+use quorate_base::types::DiskId;
 
 use crate::plan::{Op, node};
 

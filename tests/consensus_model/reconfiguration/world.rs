@@ -8,15 +8,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate::causality::HybridTime;
-use quorate::consensus::{
+use quorate_base::causality::HybridTime;
+use quorate_base::consensus::{
     Accepted, Acceptor, AcceptorRequest, AcceptorResponse, Ballot, Intent, Lineage, Outcome,
     PartitionVoteState, Proposer, RegisterValue, Request, RetryMode, Step, VoteMemory, majority,
 };
-use quorate::reconfiguration::{
+use quorate_base::reconfiguration::{
     PurgeAgreement, ReplicaAssignments, ReplicaProgress, ReplicaState, ReplicaStatus, Vote,
 };
-use quorate::types::{NodeId, OperationId};
+use quorate_base::types::{NodeId, OperationId};
 use stateright::{Model, Property};
 
 use crate::history::{Event, ObservedResult, RegisterOperation, is_linearizable};

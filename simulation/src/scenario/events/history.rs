@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate::catalog::{PendingChange, VersionId};
-use quorate::registry::settings::EventKind;
-use quorate::types::Key;
+use quorate_base::types::Key;
+use quorate_catalog::{PendingChange, VersionId};
+use quorate_registry::settings::EventKind;
 
 /// The result of a write, as its client saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -16,17 +16,17 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use quorate::catalog::{
+use quorate_base::env::{Clock, Entropy, Tasks};
+use quorate_base::types::Key;
+use quorate_catalog::{
     Catalog, CatalogError, DeletionRequest, Delivery, DeliveryError, DeliveryRequest, ListVersions,
     NewObject, ObjectSettings, Requester, VersionEntry, VersionId, WriteCondition, WriteContext,
 };
-use quorate::env::{Clock, Entropy, Tasks};
-use quorate::node::Node;
-use quorate::registry::settings::{EventKind, NotificationRule, Purpose, SubscriptionRules};
-use quorate::registry::{BucketRecord, Versioning};
-use quorate::replication::{Level, Outcome};
-use quorate::store::Family;
-use quorate::types::Key;
+use quorate_cluster::tables::{Level, Outcome};
+use quorate_node::Node;
+use quorate_registry::settings::{EventKind, NotificationRule, Purpose, SubscriptionRules};
+use quorate_registry::{BucketRecord, Versioning};
+use quorate_store::Family;
 
 use self::history::{Contents, Received, Write, WriteOutcome, version_name};
 use super::phases::{self, Findings, Phase, SharedPhase};

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
-use quorate::blob::{ExtentRecord, ExtentRow, ExtentState, extent_row};
-use quorate::catalog::{CatalogError, ListObjects};
-use quorate::codec::decode_format;
-use quorate::env::{Clock, Entropy};
-use quorate::node::Node;
-use quorate::registry::BucketRecord;
-use quorate::replication::ReadDetail;
-use quorate::store::{Family, KeyRange, Visit};
-use quorate::types::{ExtentId, Key, NodeId};
+use quorate_base::codec::decode_format;
+use quorate_base::env::{Clock, Entropy};
+use quorate_base::types::{ExtentId, Key, NodeId};
+use quorate_blob::{ExtentRecord, ExtentRow, ExtentState, extent_row};
+use quorate_catalog::{CatalogError, ListObjects};
+use quorate_cluster::tables::ReadDetail;
+use quorate_node::Node;
+use quorate_registry::BucketRecord;
+use quorate_store::{Family, KeyRange, Visit};
 
 use super::body::BodyEnd;
 use super::client::Client;

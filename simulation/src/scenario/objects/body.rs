@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use quorate::catalog::{BodyError, BodyMd5, BodySource, VerifiedBody};
-use quorate::env::{Clock, Entropy};
+use quorate_base::env::{Clock, Entropy};
+use quorate_catalog::{BodyError, BodyMd5, BodySource, VerifiedBody};
 
 use super::history::WriteId;
 use crate::entropy::mix;

@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
-use quorate::catalog::{
+use quorate_base::env::{Clock, Entropy, deadline_in, timeout_at};
+use quorate_base::types::{Key, NodeId, UploadId};
+use quorate_catalog::{
     CatalogError, CompletedPart, DeletionRequest, ListParts, NewObject, ObjectRecord,
     WriteCondition,
 };
-use quorate::env::{Clock, Entropy, deadline_in, timeout_at};
-use quorate::node::Node;
-use quorate::registry::BucketRecord;
-use quorate::replication::Outcome;
-use quorate::types::{Key, NodeId, UploadId};
+use quorate_cluster::tables::Outcome;
+use quorate_node::Node;
+use quorate_registry::BucketRecord;
 
 use super::body::{BodyEnd, SimBody, bytes_of, md5_of};
 use super::history::{Content, ReadResult, Span, WriteId, WriteOutcome};

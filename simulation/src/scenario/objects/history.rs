@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use quorate::types::{Key, NodeId};
+use quorate_base::types::{Key, NodeId};
 
 /// The time after which a write with an unknown outcome has either taken effect or never will.
 const IN_FLIGHT_MAX: Duration = Duration::from_secs(40);

@@ -1,9 +1,9 @@
 //! Listing checks. Each page is treated as a read of every key in its range.
 
 use bytes::Bytes;
-use quorate::catalog::{CatalogError, ListEntry, ListObjects, ListPage};
-use quorate::registry::BucketRecord;
-use quorate::types::Key;
+use quorate_base::types::Key;
+use quorate_catalog::{CatalogError, ListEntry, ListObjects, ListPage};
+use quorate_registry::BucketRecord;
 
 use super::client::Client;
 use super::history::{ReadResult, Span};

@@ -21,8 +21,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::env::Tasks;
-use quorate::types::Key;
+use quorate_base::env::Tasks;
+use quorate_base::types::Key;
 
 use super::phases::{self, Findings, Phase, SharedPhase};
 use super::{Plan, Report, RunOptions};

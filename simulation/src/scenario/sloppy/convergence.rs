@@ -8,12 +8,12 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
 use futures_util::StreamExt;
-use quorate::catalog::CatalogError;
-use quorate::merkle::{Leaf, RowHash};
-use quorate::replication::{RowKey, TableId};
-use quorate::ring::{Layout, Partition};
-use quorate::store::Family;
-use quorate::types::NodeId;
+use quorate_base::merkle::{Leaf, RowHash};
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::NodeId;
+use quorate_catalog::CatalogError;
+use quorate_cluster::tables::{RowKey, TableId};
+use quorate_store::Family;
 
 use super::writer::WRITE_HEADER;
 use super::{BUCKET, State};
@@ -172,7 +172,7 @@ fn check_merkle_leaves(layout: &Layout, disks: &Disks) -> anyhow::Result<()> {
             let flags = value.first().copied().unwrap_or_default();
             let element = hash.element(flags >> 1 & 1, &value[1..]);
             let leaf_key =
-                quorate::replication::leaf_key(table, flags >> 3, partition, hash.leaf());
+                quorate_cluster::tables::leaf_key(table, flags >> 3, partition, hash.leaf());
             let sum = sums.entry(leaf_key).or_default();
             *sum = sum.wrapping_add(element);
         }
@@ -186,7 +186,7 @@ fn check_merkle_leaves(layout: &Layout, disks: &Disks) -> anyhow::Result<()> {
                 continue;
             }
             let expected = sums.remove(key).unwrap_or_default();
-            if quorate::store::decode_sum(value) != expected {
+            if quorate_store::decode_sum(value) != expected {
                 bail!("leaf {key:?} of {} is not the sum of its rows", node.short());
             }
         }

@@ -19,9 +19,9 @@ use std::time::Duration;
 
 use futures_util::future::select;
 use parking_lot::Mutex;
-use quorate::env::Tasks;
-use quorate::replication::Level;
-use quorate::types::Key;
+use quorate_base::env::Tasks;
+use quorate_base::types::Key;
+use quorate_cluster::tables::Level;
 
 use super::phases::{self, Findings, Phase, SharedPhase};
 use super::{Plan, Report, RunOptions};

@@ -12,13 +12,13 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use bytes::Bytes;
-use quorate::catalog::{CatalogError, KvRead, KvWriteReceipt};
-use quorate::causality::CausalContext;
-use quorate::env::{Clock, Entropy};
-use quorate::node::Node;
-use quorate::registry::BucketRecord;
-use quorate::replication::{Level, Outcome};
-use quorate::types::Key;
+use quorate_base::causality::CausalContext;
+use quorate_base::env::{Clock, Entropy};
+use quorate_base::types::Key;
+use quorate_catalog::{CatalogError, KvRead, KvWriteReceipt};
+use quorate_cluster::tables::{Level, Outcome};
+use quorate_node::Node;
+use quorate_registry::BucketRecord;
 
 use super::{BUCKET, State};
 use crate::cluster::Cluster;
@@ -231,7 +231,7 @@ pub(super) async fn check_no_sibling_lost(
 mod tests {
     use std::collections::BTreeSet;
 
-    use quorate::types::Key;
+    use quorate_base::types::Key;
 
     use super::{SiblingLedger, WriteKind};
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::catalog::{CatalogError, DeletionRequest, NewObject, WriteCondition};
-use quorate::env::{Clock, Entropy};
-use quorate::node::Node;
-use quorate::replication::Outcome;
-use quorate::types::Key;
+use quorate_base::env::{Clock, Entropy};
+use quorate_base::types::Key;
+use quorate_catalog::{CatalogError, DeletionRequest, NewObject, WriteCondition};
+use quorate_cluster::tables::Outcome;
+use quorate_node::Node;
 
 use super::{BUCKET, State};
 use crate::scenario::objects::body::{BodyEnd, SimBody, bytes_of, md5_of};
@@ -158,7 +158,7 @@ impl Writer {
 
 #[cfg(test)]
 mod tests {
-    use quorate::types::Key;
+    use quorate_base::types::Key;
 
     use super::Ledger;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use quorate::types::{Key, NodeId};
+use quorate_base::types::{Key, NodeId};
 
 use super::client::{Client, ReadResult};
 use super::{BUCKET, LIVENESS_TIMEOUT, State};

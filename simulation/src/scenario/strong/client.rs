@@ -7,16 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use quorate::catalog::{
+use quorate_base::env::{Clock, Entropy, deadline_in, timeout_at};
+use quorate_base::types::{Key, NodeId};
+use quorate_catalog::{
     CatalogError, DeletionRequest, ListEntry, ListObjects, NewObject, ObjectRecord,
     ObjectSettingsChange, WriteCondition,
 };
-use quorate::env::{Clock, Entropy, deadline_in, timeout_at};
-use quorate::node::Node;
-use quorate::registry::BucketRecord;
-use quorate::replication::Outcome;
-use quorate::types::{Key, NodeId};
+use quorate_cluster::tables::Outcome;
 use quorate_jepsen::checker::register::{Action, Content};
+use quorate_node::Node;
+use quorate_registry::BucketRecord;
 
 use super::history::{CallId, CallOutcome, CallSemantics, RegisterActions};
 use super::{BUCKET, Phase, State};

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use quorate::types::Key;
+use quorate_base::types::Key;
 use quorate_jepsen::checker::register::{Action, Content};
 use quorate_jepsen::checker::search::{Operation, SearchOutcome, first_violation, search};
 use quorate_jepsen::checker::witness::minimize;
@@ -328,7 +328,7 @@ impl Call {
 
 #[cfg(test)]
 mod tests {
-    use quorate::types::Key;
+    use quorate_base::types::Key;
     use quorate_jepsen::checker::register::Action;
 
     use super::{CallOutcome, CallSemantics, History, RegisterActions};

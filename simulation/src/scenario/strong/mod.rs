@@ -18,9 +18,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use quorate::env::Tasks;
-use quorate::replication::Level;
-use quorate::types::Key;
+use quorate_base::env::Tasks;
+use quorate_base::types::Key;
+use quorate_cluster::tables::Level;
 
 use super::phases::{self, Findings, Phase, SharedPhase};
 use super::sloppy::convergence::wait_for_convergence;

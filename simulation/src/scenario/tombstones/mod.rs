@@ -23,9 +23,9 @@ use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
-use quorate::replication::{Level, TableId};
-use quorate::store::Family;
-use quorate::types::NodeId;
+use quorate_base::types::NodeId;
+use quorate_cluster::tables::{Level, TableId};
+use quorate_store::Family;
 
 use super::phases::{self, Findings, Phase, SharedPhase};
 use super::sloppy::convergence;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate::replication::OperatorCommand;
+use quorate_cluster::tables::OperatorCommand;
 
 use super::State;
 use crate::cluster::Cluster;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quorate::catalog::{CatalogError, DeletionRequest, KvBase, NewObject, WriteCondition};
-use quorate::env::Entropy;
-use quorate::node::Node;
-use quorate::registry::BucketRecord;
-use quorate::replication::{Level, Outcome};
-use quorate::types::Key;
+use quorate_base::env::Entropy;
+use quorate_base::types::Key;
+use quorate_catalog::{CatalogError, DeletionRequest, KvBase, NewObject, WriteCondition};
+use quorate_cluster::tables::{Level, Outcome};
+use quorate_node::Node;
+use quorate_registry::BucketRecord;
 
 use super::{BUCKET, State, WRITE_HEADER};
 use crate::cluster::Cluster;

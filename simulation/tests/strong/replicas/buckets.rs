@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use quorate::bucket_replication::exact::{CompareOptions, DifferenceKind, ExactError};
-use quorate::catalog::{LegalHold, NewObject, ObjectLock, ObjectSettings};
-use quorate::registry::settings::{ReplicationRule, SubscriptionRules};
-use quorate::registry::{OwnerId, Versioning};
+use quorate_catalog::{LegalHold, NewObject, ObjectLock, ObjectSettings};
+use quorate_registry::settings::{ReplicationRule, SubscriptionRules};
+use quorate_registry::{OwnerId, Versioning};
+use quorate_sync::bucket_replication::exact::{CompareOptions, DifferenceKind, ExactError};
 
-use crate::harness::key;
+use crate::strong::harness::key;
 
 use super::sites::{Link, Sites, texts, with_buckets};
 

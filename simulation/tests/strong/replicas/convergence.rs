@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::FutureExt;
 use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
-use quorate::catalog::CatalogError;
-use quorate::registry::Versioning;
+use quorate_catalog::CatalogError;
+use quorate_registry::Versioning;
 
-use crate::harness::id;
+use crate::strong::harness::id;
 
 use super::sites::{CHUNK_BYTES, Client, Link, PURGE_SECONDS, Sites, padded, with_sites};
 

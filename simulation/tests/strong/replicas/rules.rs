@@ -2,15 +2,15 @@
 
 use std::sync::atomic::Ordering;
 
-use quorate::catalog::{
+use quorate_catalog::{
     CatalogError, DeletionRequest, ListUploads, NewEncryption, NewObject, VersionId,
 };
-use quorate::registry::Versioning;
-use quorate::registry::settings::{Placement, SiteAccess, SubscriptionRules};
-use quorate::store::Family;
+use quorate_registry::Versioning;
+use quorate_registry::settings::{Placement, SiteAccess, SubscriptionRules};
 use quorate_simulation::coverage::ArmedCrash;
+use quorate_store::Family;
 
-use crate::harness::{id, key};
+use crate::strong::harness::{id, key};
 
 use super::sites::{
     CHUNK_BYTES, Link, PURGE_SECONDS, Sites, padded, texts, with_buckets, with_sites,

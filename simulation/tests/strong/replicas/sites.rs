@@ -11,23 +11,23 @@ use bytes::Bytes;
 use futures_util::future::{Either, select};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use quorate::bucket_replication::exact::{
-    CompareOptions, Comparison, ExactError, ExactPeer, ExactRequest, ExactTransport, ReplicaRights,
-    ReplicaSender, RequestToken, Sent, compare, receive, send_change,
-};
-use quorate::catalog::{
+use quorate_base::types::Key;
+use quorate_catalog::{
     Catalog, CatalogError, DeletionRequest, Delivery, DeliveryError, DeliveryRequest, ListVersions,
     ListedVersion, NewObject, ObjectSettings, VersionEntry, VersionId, WriteCondition,
 };
-use quorate::registry::settings::{BucketSettings, Purpose, SubscriptionRules, Tags};
-use quorate::registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
-use quorate::replication::{Level, RepairSettings};
-use quorate::types::Key;
+use quorate_cluster::tables::{Level, RepairSettings};
+use quorate_registry::settings::{BucketSettings, Purpose, SubscriptionRules, Tags};
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
+use quorate_sync::bucket_replication::exact::{
+    CompareOptions, Comparison, ExactError, ExactPeer, ExactRequest, ExactTransport, ReplicaRights,
+    ReplicaSender, RequestToken, Sent, compare, receive, send_change,
+};
 
-use crate::harness::{TextBody, id, key};
+use crate::strong::harness::{TextBody, id, key};
 
 /// The size above which objects are sent in chunks, in bytes.
 pub(super) const CHUNK_BYTES: usize = 5000;

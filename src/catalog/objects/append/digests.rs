@@ -7,12 +7,12 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, checksum, checksum_combine};
 
-use crate::catalog::body::{BodyError, BodySource, VerifiedBody};
-use crate::catalog::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
-use crate::catalog::error::CatalogError;
-use crate::catalog::records::PartMetadata;
-use crate::catalog::rows::StoredObject;
-use crate::codec::Md5;
+use crate::body::{BodyError, BodySource, VerifiedBody};
+use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
+use crate::error::CatalogError;
+use crate::records::PartMetadata;
+use crate::rows::StoredObject;
+use quorate_base::codec::Md5;
 
 /// Returns the number of parts of an object, which is the suffix of its ETag. An empty object has no
 /// parts, because an append replaces its body.
@@ -133,8 +133,8 @@ mod tests {
     use base64::engine::general_purpose::STANDARD;
 
     use super::{chained_etag, extend, object_crc};
-    use crate::catalog::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
-    use crate::catalog::records::PartMetadata;
+    use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
+    use crate::records::PartMetadata;
 
     fn sum_of(algorithm: ChecksumAlgorithm, data: &[u8]) -> Checksum {
         let value = STANDARD.encode(ChecksumHasher::of(algorithm, data));

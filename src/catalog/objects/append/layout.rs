@@ -9,14 +9,14 @@
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt as _;
 
-use crate::blob::{BlobWriteParams, ExtentRef};
-use crate::catalog::body::is_small_body;
-use crate::catalog::error::CatalogError;
-use crate::catalog::objects::bodies::StoredBody;
-use crate::catalog::rows::{BodyLocation, PackedBody};
-use crate::catalog::service::Catalog;
-use crate::codec::Crc32c;
-use crate::registry::BucketRecord;
+use crate::body::is_small_body;
+use crate::error::CatalogError;
+use crate::objects::bodies::StoredBody;
+use crate::rows::{BodyLocation, PackedBody};
+use crate::service::Catalog;
+use quorate_base::codec::Crc32c;
+use quorate_blob::{BlobWriteParams, ExtentRef};
+use quorate_registry::BucketRecord;
 
 use super::AppendTarget;
 
@@ -150,8 +150,8 @@ fn check_length(copied: u64, expected: u64) -> Result<(), CatalogError> {
 #[cfg(test)]
 mod tests {
     use super::unchanged_extents;
-    use crate::blob::ExtentRef;
-    use crate::types::ExtentId;
+    use quorate_base::types::ExtentId;
+    use quorate_blob::ExtentRef;
 
     const MIB: u64 = 1 << 20;
 

@@ -10,12 +10,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::admin::{DiskState, Finding, MemberState, NodeStatus};
-use crate::consensus::majority;
-use crate::membership::Liveness;
-use crate::ring::Layout;
-use crate::topology::{HealingMember, PlanProgress};
-use crate::types::NodeId;
+use quorate_admin::admin_api::{DiskState, Finding, MemberState, NodeStatus};
+use quorate_base::consensus::majority;
+use quorate_base::ring::Layout;
+use quorate_base::types::NodeId;
+use quorate_cluster::membership::Liveness;
+use quorate_topology::{HealingMember, PlanProgress};
 
 use super::codes::HealthCode;
 
@@ -31,7 +31,7 @@ const MEMBERSHIP_COMMANDS: [&str; 4] =
     ["quorate node add", "quorate node replace", "quorate node remove", "quorate layout"];
 
 /// The node failures that determine which remedies can work.
-pub(in crate::node) struct FailureState<'a> {
+pub(crate) struct FailureState<'a> {
     /// Members that are down and are expected to return.
     down: Vec<&'a NodeStatus>,
     /// Members that are being rebuilt.
@@ -49,7 +49,7 @@ fn names(nodes: &[&NodeStatus]) -> String {
 }
 
 impl<'a> FailureState<'a> {
-    pub(in crate::node) fn of(nodes: &'a [NodeStatus], layout: Option<&Layout>) -> Self {
+    pub(crate) fn of(nodes: &'a [NodeStatus], layout: Option<&Layout>) -> Self {
         let voters = layout.map(|layout| layout.deciders().nodes).unwrap_or_default();
         let lost = layout.map(|layout| layout.course().lost.clone()).unwrap_or_default();
         Self::from_voters(nodes, &voters, &lost)
@@ -75,7 +75,7 @@ impl<'a> FailureState<'a> {
     }
 
     /// Makes the findings explain why the members that are down have not been marked out.
-    pub(in crate::node) fn with_healing(self, healing: &'a [HealingMember]) -> Self {
+    pub(crate) fn with_healing(self, healing: &'a [HealingMember]) -> Self {
         Self { healing, ..self }
     }
 
@@ -88,7 +88,7 @@ impl<'a> FailureState<'a> {
 
     /// Returns the step that restores a majority of the metadata voters, or `None` if a majority is
     /// available.
-    pub(in crate::node) fn restore_majority(&self) -> Option<String> {
+    pub(crate) fn restore_majority(&self) -> Option<String> {
         if self.missing_voters.is_empty() {
             return None;
         }
@@ -105,7 +105,7 @@ impl<'a> FailureState<'a> {
 
     /// Returns the findings about members that are down and about the metadata voters. `loses_data`
     /// returns whether removing a node without its data would lose acknowledged writes.
-    pub(in crate::node) fn findings(&self, loses_data: &dyn Fn(NodeId) -> bool) -> Vec<Finding> {
+    pub(crate) fn findings(&self, loses_data: &dyn Fn(NodeId) -> bool) -> Vec<Finding> {
         let down = self.down.iter().map(|node| {
             // A blocked member has a finding of its own, which gives the explanation.
             let member =
@@ -153,7 +153,7 @@ impl<'a> FailureState<'a> {
 
     /// Replaces the generic next step of each finding with the step that applies to the current
     /// failures.
-    pub(in crate::node) fn adapt_next_steps(&self, findings: &mut [Finding]) {
+    pub(crate) fn adapt_next_steps(&self, findings: &mut [Finding]) {
         let is_reported = |code| findings.iter().any(|it| HealthCode::of(it) == Some(code));
         let is_paused = is_reported(HealthCode::RepairPaused);
         let resume = || is_paused.then(|| "quorate repair resume".to_owned());
@@ -198,7 +198,7 @@ impl<'a> FailureState<'a> {
 }
 
 /// Returns a finding if the running plan makes no progress.
-pub(in crate::node) fn stalled_plan(plan: &PlanProgress) -> Option<Finding> {
+pub(crate) fn stalled_plan(plan: &PlanProgress) -> Option<Finding> {
     let summary = format!(
         "the layout change is stalled at {} of {} partitions: {}",
         plan.done,
@@ -213,8 +213,8 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::{FailureState, HealthCode};
-    use crate::admin::NodeStatus;
-    use crate::types::NodeId;
+    use quorate_admin::admin_api::NodeStatus;
+    use quorate_base::types::NodeId;
 
     fn id(number: u8) -> NodeId {
         NodeId::from_bytes([number; 16])
@@ -223,8 +223,8 @@ mod tests {
     fn nodes(count: u8, down: &[u8]) -> Vec<NodeStatus> {
         let node = |number: u8| {
             let liveness = match down.contains(&number) {
-                true => crate::membership::Liveness::Down,
-                false => crate::membership::Liveness::Up,
+                true => quorate_cluster::membership::Liveness::Down,
+                false => quorate_cluster::membership::Liveness::Up,
             };
             let status = serde_json::json!({
                 "name": format!("n{number}"), "node_id": id(number), "zone": "a", "address": "?",

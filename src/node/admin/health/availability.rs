@@ -17,14 +17,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::admin::{Finding, QuorumShortfall, WithoutQuorum};
-use crate::node::start::{DEFAULT_REPLICATION_FACTOR, Node};
-use crate::registry::settings::KvMode;
-use crate::registry::{BucketRecord, bucket_of, shards};
-use crate::replication::{Level, ReplicaSet};
-use crate::ring::{Layout, Partition};
-use crate::topology::UncountedReplicas;
-use crate::types::{NodeId, counted};
+use crate::start::{DEFAULT_REPLICATION_FACTOR, Node};
+use quorate_admin::admin_api::{Finding, QuorumShortfall, WithoutQuorum};
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::{NodeId, counted};
+use quorate_cluster::tables::{Level, ReplicaSet};
+use quorate_registry::settings::KvMode;
+use quorate_registry::{BucketRecord, bucket_of, shards};
+use quorate_topology::UncountedReplicas;
 
 use super::codes::HealthCode;
 
@@ -34,7 +34,7 @@ const PARTITIONS_LISTED_MAX: usize = 8;
 /// The operations that a node can perform for its partitions. Each variant includes the abilities
 /// of the variants before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::node) enum NodeAbility {
+pub(crate) enum NodeAbility {
     Down,
     /// The node is up, but its disk accepts no writes.
     ReadOnly,
@@ -45,7 +45,7 @@ pub(in crate::node) enum NodeAbility {
 
 /// The partitions that lack one kind of quorum, and the nodes that are missing from those quorums.
 #[derive(Default)]
-pub(in crate::node) struct PartitionShortfall {
+pub(crate) struct PartitionShortfall {
     partitions: Vec<Partition>,
     waits_for: BTreeSet<NodeId>,
 }
@@ -70,7 +70,7 @@ impl PartitionShortfall {
         }
     }
 
-    pub(in crate::node) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.partitions.len()
     }
 
@@ -84,13 +84,13 @@ impl PartitionShortfall {
 
 /// The partitions that lack a read quorum, a write quorum or a Paxos majority.
 #[derive(Default)]
-pub(in crate::node) struct QuorumAvailability {
-    pub(in crate::node) unreadable: PartitionShortfall,
+pub(crate) struct QuorumAvailability {
+    pub(crate) unreadable: PartitionShortfall,
     /// Partitions without a write quorum, including the unreadable partitions.
-    pub(in crate::node) unwritable: PartitionShortfall,
+    pub(crate) unwritable: PartitionShortfall,
     /// Partitions without a Paxos majority, including those in which running replicas cannot vote
     /// or cannot store a vote.
-    pub(in crate::node) without_paxos_majority: PartitionShortfall,
+    pub(crate) without_paxos_majority: PartitionShortfall,
     /// Number of partitions with a replica that is down, whether or not they still have a quorum.
     under_replicated: usize,
     /// Highest number of replicas that are down in one partition.
@@ -99,19 +99,19 @@ pub(in crate::node) struct QuorumAvailability {
 
 /// The quorums that the buckets need.
 #[derive(Default)]
-pub(in crate::node) struct QuorumRequirements {
+pub(crate) struct QuorumRequirements {
     /// Replication factors that need a majority of their replicas.
-    pub(in crate::node) majorities: BTreeSet<usize>,
+    pub(crate) majorities: BTreeSet<usize>,
     /// The replication factor and the consistency level of each bucket.
-    pub(in crate::node) levels: BTreeSet<(usize, Level)>,
+    pub(crate) levels: BTreeSet<(usize, Level)>,
     /// The requirements of each range, which replace those of the ring. The ranges of deleted
     /// buckets have no entry.
-    pub(in crate::node) ranges: BTreeMap<Partition, RangeQuorum>,
+    pub(crate) ranges: BTreeMap<Partition, RangeQuorum>,
 }
 
 /// The quorums that one range needs.
 #[derive(Clone, Copy)]
-pub(in crate::node) struct RangeQuorum {
+pub(crate) struct RangeQuorum {
     replicas: usize,
     level: Level,
     needs_majority: bool,
@@ -128,7 +128,7 @@ impl RangeQuorum {
 }
 
 /// Evaluates the quorums of every partition. `ability_of` returns the ability of a member.
-pub(in crate::node) fn availability(
+pub(crate) fn availability(
     layout: &Layout,
     requirements: &QuorumRequirements,
     ability_of: &dyn Fn(NodeId) -> NodeAbility,
@@ -224,7 +224,7 @@ fn majority_factors(buckets: impl Iterator<Item = (u8, Level, KvMode)>) -> BTree
 
 impl Node {
     /// Returns the quorum requirements of all buckets, as input for [`availability`].
-    pub(in crate::node) fn quorum_requirements(&self, layout: &Layout) -> QuorumRequirements {
+    pub(crate) fn quorum_requirements(&self, layout: &Layout) -> QuorumRequirements {
         let buckets = self.directory.buckets();
         let is_on_ring = |bucket: &&BucketRecord| {
             layout.range_count() == 0
@@ -254,7 +254,7 @@ impl Node {
 
 impl QuorumAvailability {
     /// Converts the result into its API form, with partition numbers and node names.
-    pub(in crate::node) fn named(&self, name: &dyn Fn(NodeId) -> String) -> WithoutQuorum {
+    pub(crate) fn named(&self, name: &dyn Fn(NodeId) -> String) -> WithoutQuorum {
         WithoutQuorum {
             all: self.unreadable.named(name),
             writes: self.unwritable.named(name),
@@ -264,7 +264,7 @@ impl QuorumAvailability {
 
     /// Returns the findings about quorums. `named` must be the result of
     /// [`QuorumAvailability::named`].
-    pub(in crate::node) fn findings(&self, named: &WithoutQuorum) -> Vec<Finding> {
+    pub(crate) fn findings(&self, named: &WithoutQuorum) -> Vec<Finding> {
         let mut findings = Vec::new();
         let WithoutQuorum { all, writes, strong } = named;
         if self.unreadable.count() > 0 {
@@ -338,11 +338,11 @@ mod tests {
     use super::{
         NodeAbility, QuorumAvailability, QuorumRequirements, availability, majority_factors,
     };
-    use crate::registry::settings::KvMode;
-    use crate::replication::Level;
-    use crate::ring::{Capacity, Layout, Member, PartitionCount};
-    use crate::topology::UncountedReplicas;
-    use crate::types::{ClusterId, NodeId, Zone};
+    use quorate_base::ring::{Capacity, Layout, Member, PartitionCount};
+    use quorate_base::types::{ClusterId, NodeId, Zone};
+    use quorate_cluster::tables::Level;
+    use quorate_registry::settings::KvMode;
+    use quorate_topology::UncountedReplicas;
 
     fn node(number: u8) -> NodeId {
         NodeId::from_bytes([number; 16])
@@ -383,7 +383,7 @@ mod tests {
     fn joining_replica_does_not_count_toward_a_quorum() {
         let requirements = QuorumRequirements { majorities: BTreeSet::from([3]), ..<_>::default() };
         let joining =
-            UncountedReplicas::from([(node(2), [4, 9].map(crate::ring::Partition).into())]);
+            UncountedReplicas::from([(node(2), [4, 9].map(quorate_base::ring::Partition).into())]);
 
         assert_eq!(evaluate_cluster(&[], &requirements, &joining).unreadable.count(), 0);
         let named = evaluate_cluster(&[1], &requirements, &joining)

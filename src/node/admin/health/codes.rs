@@ -4,7 +4,7 @@
 //! undocumented code. `make reference` generates `docs/reference/health-codes.md` from this table.
 //! Scripts and alerts match on the names, so a name must never change.
 
-use crate::admin::{CREDENTIALS_SEALED, Finding, HealthLevel, READ_ONLY};
+use quorate_admin::admin_api::{CREDENTIALS_SEALED, Finding, HealthLevel, READ_ONLY};
 
 /// The health level at which a code is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ macro_rules! health_codes {
         meaning: $meaning:literal, action: $action:literal;)*) => {
         /// The stable identifier of one kind of finding.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(in crate::node) enum HealthCode {
+        pub(crate) enum HealthCode {
             $(#[doc = $meaning] $variant,)*
         }
 
@@ -28,7 +28,7 @@ macro_rules! health_codes {
             pub(super) const ALL: &[Self] = &[$(Self::$variant),*];
 
             /// Returns the code as it appears in `quorate status` and the admin API.
-            pub(in crate::node) const fn name(self) -> &'static str {
+            pub(crate) const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name,)* }
             }
 
@@ -354,22 +354,18 @@ health_codes! {
 
 impl HealthCode {
     /// Returns the code of `finding`, or `None` if its name is not in the table.
-    pub(in crate::node) fn of(finding: &Finding) -> Option<Self> {
+    pub(crate) fn of(finding: &Finding) -> Option<Self> {
         Self::ALL.iter().copied().find(|code| code.name() == finding.code)
     }
 
     /// Creates a finding with this code. `next` is the step that the operator should take.
-    pub(in crate::node) fn finding(
-        self,
-        summary: impl Into<String>,
-        next: impl Into<String>,
-    ) -> Finding {
+    pub(crate) fn finding(self, summary: impl Into<String>, next: impl Into<String>) -> Finding {
         self.conditional_finding(HealthLevel::Warn, summary, next)
     }
 
     /// Creates a finding with this code. `level` applies if the severity is
     /// [`Severity::Conditional`]; other codes always have the level that the table gives them.
-    pub(in crate::node) fn conditional_finding(
+    pub(crate) fn conditional_finding(
         self,
         level: HealthLevel,
         summary: impl Into<String>,

@@ -37,7 +37,7 @@ fn health_code_reference_is_up_to_date() {
         page += &format!("| `{}` | {severity} | {meaning} | {action} |\n", code.name());
     }
 
-    crate::generated::assert_up_to_date("docs/reference/health-codes.md", &page);
+    quorate_reference::assert_up_to_date("docs/reference/health-codes.md", &page);
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn names_are_unique_and_sorted() {
 /// The fields of `Finding` are public, so the compiler cannot reject a struct literal.
 #[test]
 fn only_the_code_table_constructs_findings() {
-    let mut paths = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src/node")];
+    let mut paths = vec![Path::new(env!("CARGO_MANIFEST_DIR")).to_owned()];
     while let Some(path) = paths.pop() {
         if path.is_dir() {
             paths.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));

@@ -1,12 +1,12 @@
 //! Health findings about disks and capacities, derived from the state that nodes publish through
 //! gossip.
 
-use crate::admin::{DiskState, Finding, NodeStatus};
-use crate::membership::{Liveness, PeerState};
-use crate::node::admin::status::name_of;
-use crate::node::disk_watcher::FULL_DIRECTORY;
-use crate::node::disks::{CAPACITY_STATE, EXCEEDS, REACHED, WORST_DISK};
-use crate::store::{DiskCondition, DiskDetails};
+use crate::admin::status::name_of;
+use crate::disk_watcher::FULL_DIRECTORY;
+use crate::disks::{CAPACITY_STATE, EXCEEDS, REACHED, WORST_DISK};
+use quorate_admin::admin_api::{DiskState, Finding, NodeStatus};
+use quorate_cluster::membership::{Liveness, PeerState};
+use quorate_store::{DiskCondition, DiskDetails};
 
 use super::codes::HealthCode;
 
@@ -14,18 +14,15 @@ use super::codes::HealthCode;
 const PATH_BYTES_MAX: usize = 200;
 
 /// A disk problem: its health code, its description and the operator's next step.
-pub(in crate::node) struct DiskProblem {
+pub(crate) struct DiskProblem {
     code: HealthCode,
     description: &'static str,
-    pub(in crate::node) next: String,
+    pub(crate) next: String,
 }
 
 /// Describes the problem of a disk in `condition`, or returns `None` if the disk needs no
 /// attention.
-pub(in crate::node) fn disk_problem(
-    condition: DiskCondition,
-    directory: &str,
-) -> Option<DiskProblem> {
+pub(crate) fn disk_problem(condition: DiskCondition, directory: &str) -> Option<DiskProblem> {
     let replace_or_retire = format!(
         "mount an empty disk at that path and run 'quorate disk replace {directory}', or stop using \
          the disk with 'quorate disk retire {directory}'"
@@ -67,7 +64,7 @@ pub(in crate::node) fn disk_problem(
 }
 
 /// Returns the [`WORST_DISK`] gossip value for `disks`, which is empty if no disk has a problem.
-pub(in crate::node) fn worst_disk_gossip_value(disks: &[DiskDetails]) -> String {
+pub(crate) fn worst_disk_gossip_value(disks: &[DiskDetails]) -> String {
     let with_problems = || disks.iter().filter(|disk| disk_problem(disk.condition, "").is_some());
     let Some(most_severe) = with_problems().max_by_key(|disk| disk.condition) else {
         return String::new();
@@ -168,9 +165,9 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::{WORST_DISK, findings, worst_disk_gossip_value};
-    use crate::membership::{Liveness, PeerState};
-    use crate::store::{DiskCondition, DiskDetails};
-    use crate::types::NodeId;
+    use quorate_base::types::NodeId;
+    use quorate_cluster::membership::{Liveness, PeerState};
+    use quorate_store::{DiskCondition, DiskDetails};
 
     fn disk(directory: &str, condition: DiskCondition) -> DiskDetails {
         let directory = directory.to_owned();

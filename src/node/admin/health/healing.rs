@@ -1,14 +1,14 @@
 //! Health findings about self-healing: members that are marked out, and members that should be
 //! marked out but cannot be.
 
-use crate::admin::Finding;
-use crate::membership::Liveness;
-use crate::topology::HealingMember;
+use quorate_admin::admin_api::Finding;
+use quorate_cluster::membership::Liveness;
+use quorate_topology::HealingMember;
 
 use super::codes::HealthCode;
 
 /// Returns the finding about the self-healing state of `member`, if it needs one.
-pub(in crate::node) fn finding(member: &HealingMember) -> Option<Finding> {
+pub(crate) fn finding(member: &HealingMember) -> Option<Finding> {
     let HealingMember { name, explanation, remedy, .. } = member;
     let explanation = explanation.as_ref().map(|text| format!("; {text}")).unwrap_or_default();
     if member.is_blocked {

@@ -5,9 +5,9 @@
 //! the next steps to the state of the cluster.
 
 pub(super) mod advice;
-pub(in crate::node) mod availability;
-pub(in crate::node) mod codes;
-pub(in crate::node) mod disks;
+pub(crate) mod availability;
+pub(crate) mod codes;
+pub(crate) mod disks;
 pub(super) mod healing;
 pub(super) mod node_checks;
 mod objects;

@@ -1,19 +1,21 @@
 //! Health findings about individual nodes: clocks, certificates, identities, rebuilds and storage
 //! classes.
 
-use crate::admin::{DiskState, Finding, NodeStatus, RebuildProgress};
-use crate::catalog::ClassFault;
-use crate::membership::{CLOCK_OFFSET_MAX, Liveness, PeerState, facts, find_node_conflict};
-use crate::node::admin::status::name_of;
-use crate::node::start::Node;
-use crate::node::{federation, vault};
-use crate::types::counted;
+use crate::admin::status::name_of;
+use crate::start::Node;
+use crate::{federation, vault};
+use quorate_admin::admin_api::{DiskState, Finding, NodeStatus, RebuildProgress};
+use quorate_base::types::counted;
+use quorate_catalog::ClassFault;
+use quorate_cluster::membership::{
+    CLOCK_OFFSET_MAX, Liveness, PeerState, facts, find_node_conflict,
+};
 
 use super::codes::HealthCode;
 use super::disks;
 
 /// Returns the rebuild progress that `peer` publishes, or `None` if it is not being rebuilt.
-pub(in crate::node) fn rebuild_progress(peer: &PeerState) -> Option<RebuildProgress> {
+pub(crate) fn rebuild_progress(peer: &PeerState) -> Option<RebuildProgress> {
     let (done, total) = peer.facts.get(facts::REBUILDING)?.split_once('/')?;
     Some(RebuildProgress { done: done.parse().ok()?, total: total.parse().ok()? })
 }
@@ -21,11 +23,7 @@ pub(in crate::node) fn rebuild_progress(peer: &PeerState) -> Option<RebuildProgr
 impl Node {
     /// Collects the findings that do not depend on quorums or on repair: secrets, rebuilds, disks,
     /// clocks, Vault, storage classes, nodes of other clusters and this node's data directory.
-    pub(in crate::node) fn node_findings(
-        &self,
-        peers: &[PeerState],
-        nodes: &[NodeStatus],
-    ) -> Vec<Finding> {
+    pub(crate) fn node_findings(&self, peers: &[PeerState], nodes: &[NodeStatus]) -> Vec<Finding> {
         // A wrong secret comes first, because it causes other findings.
         let mut findings = self.secret_findings();
         findings.extend(nodes.iter().filter_map(rebuilding_finding));
@@ -48,7 +46,7 @@ impl Node {
         findings.extend(duplicate_node_finding(peers));
         findings.extend(self.certificate_finding());
         findings.extend(vault::findings(peers));
-        findings.extend(crate::node::audit::findings(peers));
+        findings.extend(crate::audit::findings(peers));
         findings.extend(federation::findings(peers));
         findings.extend(self.target_findings());
         findings.extend(self.catalog.class_faults().iter().map(class_finding));

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join;
 
-use crate::admin::{BucketLoss, ClusterStatus, Finding, LossReport, ObjectCounts};
-use crate::node::admin::status::urgency;
-use crate::node::start::Node;
-use crate::object_health::{ClusterObjects, Evidence, ShardTally, Tally};
-use crate::registry::{BucketRecord, ShardId};
-use crate::replication::{Inventory, Level};
-use crate::types::counted;
+use crate::admin::status::urgency;
+use crate::start::Node;
+use quorate_admin::admin_api::{BucketLoss, ClusterStatus, Finding, LossReport, ObjectCounts};
+use quorate_admin::object_health::{ClusterObjects, Evidence, ShardTally, Tally};
+use quorate_base::env::log;
+use quorate_base::types::counted;
+use quorate_cluster::tables::{Inventory, Level};
+use quorate_registry::{BucketRecord, ShardId};
 
 use super::codes::HealthCode;
 use super::node_checks::abbreviated_list;
@@ -30,11 +31,11 @@ impl Node {
     /// Gathers the object counts. Also marks each partition of `inventory` that contains objects
     /// with missing data, because anti-entropy misses two cases: a fragment without an assigned
     /// replica, and an extent whose rows were all lost.
-    pub(in crate::node) async fn check_objects(&self, inventory: &mut Inventory) -> ClusterObjects {
+    pub(crate) async fn check_objects(&self, inventory: &mut Inventory) -> ClusterObjects {
         let is_missing = inventory.partitions.iter().any(|partition| partition.rows_missing > 0);
         let evidence = if is_missing { Evidence::BytesMissing } else { Evidence::None };
         let objects = self.object_monitor.gather(evidence).await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "failed to gather object health");
+            log::warn!(%error, "failed to gather object health");
             ClusterObjects { tally: Tally::unknown(), ..ClusterObjects::default() }
         });
         for partition in &mut inventory.partitions {
@@ -46,11 +47,7 @@ impl Node {
     }
 
     /// Adds the object counts and their findings to `status`.
-    pub(in crate::node) fn add_object_health(
-        &self,
-        status: &mut ClusterStatus,
-        objects: &ClusterObjects,
-    ) {
+    pub(crate) fn add_object_health(&self, status: &mut ClusterStatus, objects: &ClusterObjects) {
         let counts = counts_of(&objects.tally);
         status.objects = Some(counts);
         let health = &mut status.health;
@@ -117,7 +114,7 @@ impl Node {
         findings
     }
 
-    pub(in crate::node) fn loss_report(&self, objects: &ClusterObjects) -> LossReport {
+    pub(crate) fn loss_report(&self, objects: &ClusterObjects) -> LossReport {
         let layout = self.membership.holder().current();
         let mut by_name: BTreeMap<String, BucketLoss> = BTreeMap::new();
         let mut update = |shard: ShardId, change: &dyn Fn(&mut BucketLoss, &BucketRecord)| {

@@ -1,8 +1,8 @@
 //! Health findings about the sites of buckets.
 
-use crate::admin::Finding;
-use crate::node::start::Node;
-use crate::sites::PlacementProblem;
+use crate::start::Node;
+use quorate_admin::admin_api::Finding;
+use quorate_sync::sites::PlacementProblem;
 
 use super::codes::HealthCode;
 use super::node_checks::abbreviated_list;

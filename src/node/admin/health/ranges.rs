@@ -3,33 +3,33 @@
 
 use std::collections::BTreeMap;
 
-use crate::admin::Finding;
-use crate::membership::facts::SCALING_REVISION;
-use crate::node::start::Node;
-use crate::registry::{BucketRecord, shards};
-use crate::replication::ReplicaSet;
-use crate::ring::{Layout, RANGES_MAX};
-use crate::topology::{WIDENING_RANGES_MAX, metadata_replicas_wanted};
+use crate::start::Node;
+use quorate_admin::admin_api::Finding;
+use quorate_base::ring::{Layout, RANGES_MAX};
+use quorate_cluster::membership::facts::SCALING_REVISION;
+use quorate_cluster::tables::ReplicaSet;
+use quorate_registry::{BucketRecord, shards};
+use quorate_topology::{WIDENING_RANGES_MAX, metadata_replicas_wanted};
 
 use super::codes::HealthCode;
 use super::node_checks::abbreviated_list;
 
 /// The reason why the cluster does not widen a bucket's metadata.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::node) struct NarrowCause {
-    pub(in crate::node) reason: String,
+pub(crate) struct NarrowCause {
+    pub(crate) reason: String,
     remedy: &'static str,
 }
 
 /// Returns the smallest number of metadata replicas of any shard or range of a bucket.
-pub(in crate::node) fn metadata_replicas(layout: &Layout, bucket: &BucketRecord) -> usize {
+pub(crate) fn metadata_replicas(layout: &Layout, bucket: &BucketRecord) -> usize {
     let index = shards(bucket).into_iter().flat_map(|it| layout.partitions_of_shard(&it));
     index.map(|it| ReplicaSet::of(layout, it).owners(bucket.n.into()).len()).min().unwrap_or(0)
 }
 
 /// Returns the number of metadata replicas that keep a majority through as many failures as the
 /// bucket's codes survive, within the size of the cluster.
-pub(in crate::node) fn replicas_needed(layout: &Layout, bucket: &BucketRecord) -> usize {
+pub(crate) fn replicas_needed(layout: &Layout, bucket: &BucketRecord) -> usize {
     let codes = bucket.settings.codes.iter().map(|code| 2 * code.parity() + 1);
     codes.fold(usize::from(bucket.n), usize::max).min(layout.storage_nodes())
 }
@@ -37,7 +37,7 @@ pub(in crate::node) fn replicas_needed(layout: &Layout, bucket: &BucketRecord) -
 impl Node {
     /// Returns why a bucket's metadata stays too narrow, or `None` if it is wide enough or is being
     /// widened.
-    pub(in crate::node) fn narrow_metadata(
+    pub(crate) fn narrow_metadata(
         &self,
         layout: &Layout,
         bucket: &BucketRecord,
@@ -63,7 +63,7 @@ impl Node {
     }
 
     /// Returns the findings about narrow metadata and about the range limit.
-    pub(in crate::node) fn range_findings(&self, layout: &Layout) -> Vec<Finding> {
+    pub(crate) fn range_findings(&self, layout: &Layout) -> Vec<Finding> {
         let mut narrow: BTreeMap<NarrowCause, Vec<String>> = BTreeMap::new();
         for bucket in self.directory.buckets() {
             if let Some(cause) = self.narrow_metadata(layout, &bucket) {

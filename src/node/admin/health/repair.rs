@@ -1,18 +1,18 @@
 //! Health findings about anti-entropy repair: unverified partitions, missing bytes and paused
 //! repair.
 
-use crate::admin::{Finding, Redundancy};
-use crate::node::start::Node;
-use crate::object_health::ClusterObjects;
-use crate::replication::OperatorCommand;
-use crate::topology::is_range_plan;
-use crate::types::counted;
+use crate::start::Node;
+use quorate_admin::admin_api::{Finding, Redundancy};
+use quorate_admin::object_health::ClusterObjects;
+use quorate_base::types::counted;
+use quorate_cluster::tables::OperatorCommand;
+use quorate_topology::is_range_plan;
 
 use super::codes::HealthCode;
 
 /// The cluster-wide state of anti-entropy, as the health report needs it.
-pub(in crate::node) struct RepairHealth {
-    pub(in crate::node) redundancy: Redundancy,
+pub(crate) struct RepairHealth {
+    pub(crate) redundancy: Redundancy,
     paused_nodes: usize,
     /// The ranges that have no verification yet because the cluster is still placing them.
     unplaced_ranges: u32,
@@ -20,14 +20,14 @@ pub(in crate::node) struct RepairHealth {
 
 impl RepairHealth {
     /// Returns the repair section of the one-line health summary.
-    pub(in crate::node) fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         let Redundancy { proven, partitions, oldest_proof_seconds, .. } = &self.redundancy;
         let oldest = oldest_proof_seconds.map(|seconds| format!(" (oldest {seconds} s ago)"));
         format!("{proven}/{partitions} partitions verified in sync{}", oldest.unwrap_or_default())
     }
 
     /// Returns the findings about unverified partitions, missing data and paused repair.
-    pub(in crate::node) fn findings(&self) -> Vec<Finding> {
+    pub(crate) fn findings(&self) -> Vec<Finding> {
         let Redundancy { proven, partitions, never_proven, rows_missing, fresh_seconds, .. } =
             &self.redundancy;
         let mut findings = Vec::new();
@@ -57,7 +57,7 @@ impl RepairHealth {
 impl Node {
     /// Gathers the state of anti-entropy and the object counts from all nodes. Returns `None`
     /// before the first layout.
-    pub(in crate::node) async fn repair_health(&self) -> Option<(RepairHealth, ClusterObjects)> {
+    pub(crate) async fn repair_health(&self) -> Option<(RepairHealth, ClusterObjects)> {
         let mut inventory = self.repair.inventory(OperatorCommand::Tell).await.ok()?;
         let objects = self.check_objects(&mut inventory).await;
         let paused_nodes = inventory.nodes.values().filter(|node| node.paused).count();

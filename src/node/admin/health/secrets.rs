@@ -5,11 +5,11 @@
 
 use std::net::SocketAddr;
 
-use crate::admin::{AdminError, ErrorKind, Finding, HealthLevel};
-use crate::membership::Liveness;
-use crate::node::start::Node;
-use crate::registry::is_named_key;
-use crate::types::counted;
+use crate::start::Node;
+use quorate_admin::admin_api::{AdminError, ErrorKind, Finding, HealthLevel};
+use quorate_base::types::counted;
+use quorate_cluster::membership::Liveness;
+use quorate_registry::is_named_key;
 
 use super::codes::HealthCode;
 use super::node_checks::abbreviated_list;
@@ -22,7 +22,7 @@ impl Node {
 
     /// Returns an error if this node has the wrong secret, because its lists of credentials and
     /// keys would otherwise appear empty.
-    pub(in crate::node) fn check_secret(&self) -> Result<(), AdminError> {
+    pub(crate) fn check_secret(&self) -> Result<(), AdminError> {
         let findings = if self.has_wrong_secret() { self.secret_findings() } else { Vec::new() };
         findings.into_iter().next().map_or(Ok(()), |finding| {
             Err(AdminError::new(ErrorKind::Conflict, finding.summary).next(finding.next))

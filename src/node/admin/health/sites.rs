@@ -1,8 +1,8 @@
 //! Health findings about the other sites, and about this site's copy of the registry.
 
-use crate::admin::Finding;
-use crate::node::start::Node;
-use crate::sites::SiteReport;
+use crate::start::Node;
+use quorate_admin::admin_api::Finding;
+use quorate_sync::sites::SiteReport;
 
 use super::codes::HealthCode;
 use super::node_checks::abbreviated_list;

@@ -1,12 +1,12 @@
 //! Health findings about the targets and sites that have not received a bucket's changes.
 
-use crate::admin::Finding;
-use crate::catalog::TargetBacklog;
-use crate::env::UnixMillis;
-use crate::node::start::Node;
-use crate::registry::settings::Purpose;
-use crate::registry::{DEFAULT_BACKLOG_LIMIT, OverflowPolicy};
-use crate::types::counted;
+use crate::start::Node;
+use quorate_admin::admin_api::Finding;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::counted;
+use quorate_catalog::TargetBacklog;
+use quorate_registry::settings::Purpose;
+use quorate_registry::{DEFAULT_BACKLOG_LIMIT, OverflowPolicy};
 
 use super::codes::HealthCode;
 

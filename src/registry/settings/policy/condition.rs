@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::types::Network;
+use quorate_base::types::Network;
 
 use super::condition_key::{ConditionContext, ConditionKey};
 use super::pattern::{Pattern, Variables, Wildcards};

@@ -88,7 +88,7 @@ impl IdentityPolicy {
     }
 
     /// Wraps text that was validated earlier. If the text is invalid, the policy denies everything.
-    pub(in crate::registry) fn from_valid(text: String) -> Self {
+    pub(crate) fn from_valid(text: String) -> Self {
         Self(text.into())
     }
 
@@ -105,7 +105,7 @@ impl IdentityPolicy {
     }
 
     /// Returns the number of substring searches that one evaluation may need.
-    pub(in crate::registry) fn searches(&self) -> usize {
+    pub(crate) fn searches(&self) -> usize {
         self.0.parsed(PolicyKind::Identity).map_or(0, |parsed| parsed.searches)
     }
 }

@@ -4,8 +4,8 @@ use super::{
     AccountNumber, CallerIdentity, EvaluationStage, IdentityPolicy, Policy, PolicyDecision,
     PolicyQuery, Requester, ResourceDecision, TrustPolicy,
 };
-use crate::env::UnixMillis;
-use crate::registry::iam::CallContext;
+use crate::identities::CallContext;
+use quorate_base::env::UnixMillis;
 
 const ROOT: CallerIdentity<'_> =
     CallerIdentity { owner: "a1", name: "team", access_key_id: "QKTEAM" };

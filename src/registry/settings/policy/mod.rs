@@ -30,9 +30,6 @@ pub use identity::{IdentityPolicy, TrustPolicy};
 pub use principal::PrincipalRef;
 pub use requester::{AccountNumber, Requester};
 
-#[doc(hidden)]
-pub use crate::aliases::registry_settings_policy::*;
-
 /// Maximum size of a policy document in bytes, which is the same as on AWS.
 pub const MAX_POLICY_BYTES: usize = 20 << 10;
 
@@ -211,7 +208,7 @@ impl Policy {
     }
 
     /// Returns whether a release without users and roles would reject or misread the policy.
-    pub(in crate::registry) fn needs_identities(&self) -> bool {
+    pub(crate) fn needs_identities(&self) -> bool {
         self.statements.as_deref().unwrap_or_default().iter().any(Statement::needs_identities)
     }
 

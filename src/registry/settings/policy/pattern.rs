@@ -251,7 +251,7 @@ mod tests {
     use proptest::prelude::{prop_assert_eq, proptest};
 
     use super::{ConditionContext, ConditionKey, Pattern, Variables, Wildcards};
-    use crate::env::{Clock as _, OsClock};
+    use quorate_base::env::{Clock as _, OsClock};
 
     struct CallerName(Option<&'static str>);
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::codec::murmur128;
+use quorate_base::codec::murmur128;
 
 use super::CallerIdentity;
 

@@ -10,8 +10,8 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 
 use super::Disks;
-use crate::store::error::StoreError;
-use crate::store::segment::headroom::WriteSource;
+use crate::error::StoreError;
+use crate::segment::headroom::WriteSource;
 
 /// Repair writes may exceed the capacity by the capacity divided by this value.
 const REPAIR_OVERSHOOT_DIVISOR: u64 = 16;

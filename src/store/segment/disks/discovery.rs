@@ -12,11 +12,12 @@ use serde::{Deserialize, Serialize};
 use super::DisksDependencies;
 use super::drain::UNFLAGGED_KEY;
 use super::roster::{self, Entry, Role, Roster};
-use crate::store::disk::{Create, Disk};
-use crate::store::error::StoreError;
-use crate::store::meta::{Batch, Durability, Family};
-use crate::store::segment::SegmentNumber;
-use crate::types::DiskId;
+use crate::disk::{Create, Disk};
+use crate::error::StoreError;
+use crate::meta::{Batch, Durability, Family};
+use crate::segment::SegmentNumber;
+use quorate_base::env::log;
+use quorate_base::types::DiskId;
 
 pub(super) const LABEL_FILE: &str = "disk.json";
 const LABEL_TEMP_FILE: &str = "disk.json.new";
@@ -243,7 +244,7 @@ pub(super) fn initialize_disk(
     directory.sync_folder()?;
     let entry = Entry { directory: name.to_owned(), role: Role::InUse };
     roster::put(id, &entry, changes)?;
-    tracing::info!(folder = name, disk = %id, "initialized an empty directory as a new disk");
+    log::info!(folder = name, disk = %id, "initialized an empty directory as a new disk");
     Ok(DiscoveredDisk { id, entry, found: Ok(directory) })
 }
 

@@ -11,13 +11,14 @@ use super::roster::{self, Entry, Role};
 use super::slot::Slot;
 use super::write::{Route, placement_hash};
 use super::{DiskTopology, Disks};
-use crate::store::disk::{Create, Disk};
-use crate::store::error::StoreError;
-use crate::store::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
-use crate::store::segment::index::{disk_in_chunks_key, position_key};
-use crate::store::segment::inventory::list_stored_extents;
-use crate::store::segment::{FragmentKey, SealedExtent, SegmentLog, StoredExtent};
-use crate::types::{DiskId, ExtentId};
+use crate::disk::{Create, Disk};
+use crate::error::StoreError;
+use crate::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
+use crate::segment::index::{disk_in_chunks_key, position_key};
+use crate::segment::inventory::list_stored_extents;
+use crate::segment::{FragmentKey, SealedExtent, SegmentLog, StoredExtent};
+use quorate_base::env::log;
+use quorate_base::types::{DiskId, ExtentId};
 
 /// Maximum number of chunks that a move holds in memory.
 const MOVE_BATCH_CHUNKS: u32 = 4;
@@ -102,7 +103,7 @@ impl Disks {
         let Ok(log) = self.online_log(disk) else { return };
         let directory =
             self.with_slot(disk, |slot| slot.entry.directory.clone()).unwrap_or_default();
-        tracing::error!(directory, %disk, reason, "stopped a disk");
+        log::error!(directory, %disk, reason, "stopped a disk");
         log.inner.stop(&StoreError::Stopped { path: directory.into(), reason });
     }
 
@@ -278,10 +279,10 @@ impl Disks {
         batch.delete(Family::Local, position_key(disk));
         self.meta().write(&[batch], Durability::Synced)?;
         if let Some(Err(error)) = working.map(|log| remove_segments(log.inner.files.disk())) {
-            tracing::warn!(%error, "failed to remove the segments of a retired disk");
+            log::warn!(%error, "failed to remove the segments of a retired disk");
         }
         drop(slot.log);
-        tracing::info!(folder = entry.directory, %disk, "retired a disk");
+        log::info!(folder = entry.directory, %disk, "retired a disk");
         self.with_slot_mut(disk, |slot| *slot = Slot::closed(disk, entry));
         Ok(())
     }

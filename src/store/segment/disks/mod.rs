@@ -50,13 +50,13 @@ use super::headroom::{Headroom, Reserve, WriteSource};
 use super::log::SegmentLog;
 use super::shared_index::{LogGroup, SharedIndex};
 use super::{FragmentKey, SegmentOptions, SegmentStats};
-use crate::env::{Entropy, Tasks, blocking};
-use crate::store::disk::{Disk, DiskSpace, Mounts};
-use crate::store::error::StoreError;
-use crate::store::meta::MetaStore;
-use crate::types::{ByteCount, DiskId};
+use crate::disk::{Disk, DiskSpace, Mounts};
+use crate::error::StoreError;
+use crate::meta::MetaStore;
 use capacity::CapacityLimit;
 use discovery::{DiscoveredDisk, Discovery};
+use quorate_base::env::{Entropy, Tasks, blocking, log};
+use quorate_base::types::{ByteCount, DiskId};
 use roster::{Entry, Role};
 use slot::{Fault, Slot};
 use write::Route;
@@ -166,7 +166,7 @@ impl Disks {
             slots.push(dependencies.open_slot(disk, &log_group).await?);
         }
         for (directory, reason) in &unused {
-            tracing::error!(directory, reason, "skipped a directory listed in node.disks");
+            log::error!(directory, reason, "skipped a directory listed in node.disks");
         }
         let segment = (dependencies.segment_size)(dependencies.home.space()?.total).0;
         let reserve = Reserve { segment, metadata: dependencies.meta.working_room() };
@@ -372,7 +372,7 @@ impl DisksDependencies {
         }
         if let Some(Fault::Missing(reason) | Fault::Failed(reason)) = &slot.fault {
             let directory = &slot.entry.directory;
-            tracing::error!(directory, disk = %id, reason, "took a disk offline; its extents will be fetched again");
+            log::error!(directory, disk = %id, reason, "took a disk offline; its extents will be fetched again");
         }
         Ok(slot)
     }
@@ -388,7 +388,7 @@ impl DisksDependencies {
         let (meta, tasks) = (Arc::clone(&self.meta), Arc::clone(&self.tasks));
         let (log, report) =
             SegmentLog::open_in_group(directory, meta, tasks, options, log_group.clone()).await?;
-        tracing::info!(disk = %id, ?report, "recovered the segment log");
+        log::info!(disk = %id, ?report, "recovered the segment log");
         Ok(log)
     }
 }

@@ -8,10 +8,11 @@ use super::discovery::{
 };
 use super::roster::{self, Entry, Role};
 use super::slot::Slot;
-use crate::store::error::StoreError;
-use crate::store::meta::{Batch, Durability};
-use crate::store::segment::headroom::WriteSource;
-use crate::types::{ByteCount, DiskId};
+use crate::error::StoreError;
+use crate::meta::{Batch, Durability};
+use crate::segment::headroom::WriteSource;
+use quorate_base::env::log;
+use quorate_base::types::{ByteCount, DiskId};
 
 /// The reason why a disk was not retired or replaced. A rejected command changes nothing, with two
 /// exceptions. A storage failure may leave the command partly applied. The command may also have
@@ -136,7 +137,7 @@ impl Disks {
             let mut batch = Batch::new();
             roster::put(disk, &entry, &mut batch)?;
             disks.meta().write(&[batch], Durability::Synced)?;
-            tracing::info!(folder = entry.directory, %disk, ?role, "changed a disk's role at an operator's request");
+            log::info!(folder = entry.directory, %disk, ?role, "changed a disk's role at an operator's request");
             disks.with_slot_mut(disk, |slot| {
                 slot.entry = entry;
                 slot.empty_checks = 0;

@@ -7,16 +7,16 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::slot::Slot;
 use super::{DiskTopology, Disks};
-use crate::store::error::StoreError;
-use crate::store::meta::{Batch, Family};
-use crate::store::segment::index::extent_key;
-use crate::store::segment::inventory::{incomplete_rows, list_stored_extents};
-use crate::store::segment::shared_index::SharedIndex;
-use crate::store::segment::{
+use crate::error::StoreError;
+use crate::meta::{Batch, Family};
+use crate::segment::index::extent_key;
+use crate::segment::inventory::{incomplete_rows, list_stored_extents};
+use crate::segment::shared_index::SharedIndex;
+use crate::segment::{
     CachedExtent, CheckedChunk, FragmentKey, SealedExtent, SegmentLog, StoredExtent,
     UnregisteredExtent, VerifiedExtent,
 };
-use crate::types::{DiskId, ExtentId};
+use quorate_base::types::{DiskId, ExtentId};
 
 /// Maximum number of times that a read follows an extent to another disk.
 const MOVES_FOLLOWED_MAX: u32 = 8;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{Format, decode_format, encode_format};
-use crate::store::error::StoreError;
-use crate::store::meta::{Batch, Family, KeyRange, MetaStore, Visit};
-use crate::types::DiskId;
+use crate::error::StoreError;
+use crate::meta::{Batch, Family, KeyRange, MetaStore, Visit};
+use quorate_base::codec::{Format, decode_format, encode_format};
+use quorate_base::types::DiskId;
 
 /// The key prefix in `Family::Local`. It is followed by the disk id.
 const PREFIX: &[u8] = b"disk|";

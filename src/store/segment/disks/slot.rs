@@ -4,11 +4,11 @@ use serde::{Deserialize, Serialize};
 
 use super::roster::{Entry, Role};
 use super::{DiskDirectories, Disks};
-use crate::store::disk::DiskSpace;
-use crate::store::error::StoreError;
-use crate::store::segment::headroom::WriteSource;
-use crate::store::segment::{SegmentLog, SegmentStats};
-use crate::types::DiskId;
+use crate::disk::DiskSpace;
+use crate::error::StoreError;
+use crate::segment::headroom::WriteSource;
+use crate::segment::{SegmentLog, SegmentStats};
+use quorate_base::types::DiskId;
 
 /// The reported state of a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -7,11 +7,11 @@ use bytes::Bytes;
 
 use super::roster::Role;
 use super::{DiskTopology, Disks};
-use crate::codec::Crc32c;
-use crate::store::error::StoreError;
-use crate::store::meta::Batch;
-use crate::store::segment::{FragmentKey, SegmentLog, rejection_error, saturating_u64};
-use crate::types::{DiskId, ExtentId};
+use crate::error::StoreError;
+use crate::meta::Batch;
+use crate::segment::{FragmentKey, SegmentLog, rejection_error, saturating_u64};
+use quorate_base::codec::Crc32c;
+use quorate_base::types::{DiskId, ExtentId};
 
 /// Maximum number of extents that are being written concurrently.
 const ROUTES_MAX: usize = 16_384;

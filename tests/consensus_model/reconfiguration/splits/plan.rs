@@ -1,14 +1,14 @@
 //! Configurations of the split model, and the layouts that the production code computes for them.
 
 use bytes::Bytes;
-use quorate::reconfiguration::{
+use quorate_base::reconfiguration::{
     ProposedReplica, ReplicaAssignment, ReplicaAssignments, ReplicaProgress, SplitBuilder,
 };
-use quorate::ring::{
+use quorate_base::ring::{
     Capacity, Epoch, Layout, LayoutAssignment, LayoutDraft, LayoutVersion, Member, Partition,
     PartitionCount, Reassignment,
 };
-use quorate::types::{ClusterId, NodeId, Zone};
+use quorate_base::types::{ClusterId, NodeId, Zone};
 
 use crate::plan::node;
 use crate::reconfiguration::plan::{disk, faults};

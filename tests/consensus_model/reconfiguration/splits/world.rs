@@ -8,13 +8,13 @@
 
 use std::collections::BTreeSet;
 
-use quorate::consensus::majority;
-use quorate::reconfiguration::{
+use quorate_base::consensus::majority;
+use quorate_base::reconfiguration::{
     PurgeAgreement, ReplicaAssignments, ReplicaProgress, has_merged_enough, may_drop_replica,
     may_purge_tombstones, replica_counts,
 };
-use quorate::ring::{BoundsChanges, Epoch, Layout, Partition};
-use quorate::types::NodeId;
+use quorate_base::ring::{BoundsChanges, Epoch, Layout, Partition};
+use quorate_base::types::NodeId;
 use stateright::{Model, Property};
 
 use crate::plan::node;

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
-use quorate::catalog::{
+use quorate_base::env::{Clock, Entropy, deadline_in, timeout_at};
+use quorate_base::types::{Key, NodeId};
+use quorate_catalog::{
     CatalogError, DeletionRequest, KvBase, KvRead, ListVersions, NewObject, ObjectRecord,
     VersionEntry, VersionId, WriteCondition,
 };
-use quorate::env::{Clock, Entropy, deadline_in, timeout_at};
-use quorate::node::Node;
-use quorate::registry::BucketRecord;
-use quorate::replication::Level;
-use quorate::types::{Key, NodeId};
+use quorate_cluster::tables::Level;
 use quorate_jepsen::checker::register::{Action, Content};
+use quorate_node::Node;
+use quorate_registry::BucketRecord;
 
 use super::versions::ListedVersion;
 use super::{BUCKET, State};

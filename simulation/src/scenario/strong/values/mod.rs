@@ -15,10 +15,10 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use parking_lot::Mutex;
-use quorate::env::Tasks;
-use quorate::registry::Versioning;
-use quorate::registry::settings::{BucketSettings, KvMode};
-use quorate::types::Key;
+use quorate_base::env::Tasks;
+use quorate_base::types::Key;
+use quorate_registry::Versioning;
+use quorate_registry::settings::{BucketSettings, KvMode};
 
 use super::history::History;
 use super::{CONVERGENCE_TIMEOUT, LIVENESS_TIMEOUT};

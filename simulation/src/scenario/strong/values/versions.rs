@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate::catalog::VersionId;
-use quorate::types::Key;
+use quorate_base::types::Key;
+use quorate_catalog::VersionId;
 
 use crate::scenario::strong::history::CallOutcome;
 
@@ -148,8 +148,8 @@ impl VersionLedger {
 
 #[cfg(test)]
 mod tests {
-    use quorate::catalog::VersionId;
-    use quorate::types::Key;
+    use quorate_base::types::Key;
+    use quorate_catalog::VersionId;
 
     use super::{ListedVersion, VersionLedger};
     use crate::scenario::strong::history::CallOutcome;

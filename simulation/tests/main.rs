@@ -1,0 +1,29 @@
+//! Tests of simulated nodes and clusters.
+//!
+//! The tests share one executable, because each executable compiles generic and async code again.
+
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
+
+mod appends;
+mod catalog;
+mod cluster;
+mod coverage;
+mod determinism;
+mod disks;
+mod folders;
+mod gossip;
+mod healing;
+mod health;
+mod lifecycle;
+mod long_rows;
+mod members;
+mod network;
+mod packing;
+mod reencoding;
+mod repair;
+mod store_compaction;
+mod store_conformance;
+mod store_crash;
+mod store_speed;
+mod strong;
+mod versions;

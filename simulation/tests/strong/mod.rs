@@ -1,0 +1,17 @@
+//! Tests for strong buckets: each race has one winner, a minority serves no requests, and a result
+//! that a client has observed remains visible through every node.
+
+mod changes;
+mod contention;
+mod corruption;
+mod harness;
+mod import;
+mod outages;
+mod outbox;
+mod races;
+mod registers;
+mod registry;
+mod replicas;
+mod rules;
+mod site_registry;
+mod uploads;

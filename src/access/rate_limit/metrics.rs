@@ -1,0 +1,36 @@
+//! Metrics of the rate limiter. They do not name tenants, because the metrics endpoint is public.
+
+use std::sync::LazyLock;
+
+use prometheus::{CounterVec, IntCounterVec, IntGauge};
+
+use quorate_base::env::metrics::{counters, gauge, seconds};
+
+/// Rejected requests by the scope and the kind of the limit.
+pub(super) static REJECTIONS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    counters(
+        "quorate_rate_limit_rejections_total",
+        "Number of S3 and key-value requests that a rate limit rejected. The label scope is \
+         account or bucket. The label limit is reads, writes or lists, or it is read_bytes or \
+         write_bytes if too many transfers were already being paced.",
+        &["scope", "limit"],
+    )
+});
+
+/// Time for which transfers were paused, by the scope and the kind of the limit.
+pub(super) static WAITED: LazyLock<CounterVec> = LazyLock::new(|| {
+    seconds(
+        "quorate_rate_limit_wait_seconds_total",
+        "Total time in seconds for which a rate limit paused transfers. The label scope is account \
+         or bucket, and the label limit is read_bytes or write_bytes.",
+        &["scope", "limit"],
+    )
+});
+
+/// Transfers that are being paced.
+pub(super) static PACED_TRANSFERS: LazyLock<IntGauge> = LazyLock::new(|| {
+    gauge(
+        "quorate_rate_limit_paced_transfers",
+        "Number of uploads, downloads and copies that a rate limit is currently pacing.",
+    )
+});

@@ -1,0 +1,99 @@
+//! The admin API: JSON over HTTP with a bearer token, plus the metrics and health check endpoints.
+//!
+//! # Invariants
+//! 1. Every request under `/v1` requires the admin token, which is compared in constant time.
+//! 2. The metrics and health endpoints require no token and reveal no secret, bucket or key.
+//! 3. Every error body is `{code, message, next}`: a stable code, a description of the failure, and
+//!    the remedy.
+//! 4. The types in this module and the reports of [`topology`](quorate_topology) define the API. The
+//!    server serializes them, the CLI deserializes them, and their doc comments become the
+//!    descriptions in `docs/openapi-admin.json`.
+
+mod api;
+mod bucket_owner;
+mod charts;
+mod control;
+mod disks;
+mod encryption;
+mod error;
+mod export;
+mod iam_import;
+mod identity;
+mod imports;
+mod layout;
+mod model;
+mod nodes;
+mod object_health;
+mod placements;
+mod ranges;
+mod rate_limits;
+mod rebuild;
+mod repair;
+mod replication;
+mod router;
+mod secret;
+mod sites;
+mod targets;
+mod workers;
+
+#[cfg(test)]
+mod tests;
+
+pub use api::{
+    BucketInfo, BytesReport, CreateBucketRequest, CreateKeyRequest, ExtentInfo, ExtentReplica,
+    GrantInfo, GrantRequest, HistoryQuery, HistoryReport, InitReport, InitRequest, KeyCreated,
+    KeyInfo, LocateQuery, OPERATOR_OWNER_ID, SetBucketRequest, SetKeyRequest, WriteInfo,
+};
+pub use bucket_owner::{OwnerReport, SetOwnerRequest};
+pub use charts::{PartitionInfo, PartitionsReport, TrafficReport, TrafficSample};
+pub use control::ClusterControl;
+pub use disks::{DiskChange, DiskInfo, DisksReport};
+pub use encryption::{
+    EncryptionChange, EncryptionKeyInfo, EncryptionReport, KeyUsage, KeyUsageQuery, KeyUsageReport,
+    RetireReport, RetireRequest, RewrapReport, RewrapRequest,
+};
+pub use error::{AdminError, ErrorKind};
+pub use export::{ExportRequest, RestoreReport, RestoreRequest};
+pub use iam_import::{
+    IamImportReport, IamImportRequest, ImportedGroup, ImportedKey, ImportedKind, ImportedPolicy,
+    ImportedUser, RejectedEntity,
+};
+pub use identity::{
+    AccessKeyCreated, AccessKeyInfo, AccessKeyStatus, AccountInfo, CreateAccessKeyRequest,
+    CreateGroupRequest, CreatePolicyRequest, CreateProviderRequest, CreateRoleRequest,
+    CreateUserRequest, DEFAULT_ACCOUNT, DeleteQuery, GroupInfo, InlinePolicy, PoliciesInfo,
+    PolicyChanges, PolicyInfo, PolicyVersionInfo, ProviderInfo, RoleInfo, SetAccessKeyRequest,
+    SetGroupRequest, SetPolicyRequest, SetProviderRequest, SetRoleRequest, SetUserRequest,
+    UserInfo,
+};
+pub use imports::{CancelImportRequest, StartImportReport, StartImportRequest};
+pub use layout::{CommitRequest, LayoutChange};
+pub use model::{
+    ClusterStatus, DiskState, Finding, Health, HealthLevel, HintsReport, Location, MemberState,
+    NodeStatus, QuorumShortfall, READ_ONLY, RebuildProgress, Replica, ReplicaContent, RingNode,
+    RingReport, Role, StoredHints, WithoutQuorum,
+};
+pub use nodes::MaintenanceRequest;
+pub use object_health::{
+    BucketLoss, ListedObject, LossAction, LossReport, ObjectCounts, ObjectList, ObjectListQuery,
+    ObjectPart, SkippedShard,
+};
+pub use ranges::{
+    BucketDetails, BucketOverview, BucketPart, BucketRedundancy, PartitionMap, RangeInfo, Survival,
+    Tolerance,
+};
+pub use rate_limits::{BucketReport, BucketSummary, KeyReport, RateLimitControl};
+pub use rebuild::RebuildApproval;
+pub use repair::{
+    Redundancy, RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun,
+    UnverifiedPartition,
+};
+pub use router::{AdminToken, routes};
+pub use secret::{CREDENTIALS_SEALED, NodeSecret, RotationStage, SecretChange, SecretReport};
+pub use sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
+pub use targets::{TargetControl, TargetInfo, TargetRequest, TargetTest, TargetUse};
+pub use workers::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
+
+#[cfg(test)]
+#[path = "../../../tests/reference/admin_api.rs"]
+mod reference;

@@ -1,0 +1,142 @@
+//! Response types for ranges and for the failures that a bucket survives, and the handlers that add
+//! them to the reports on the ring and on buckets.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use serde::{Deserialize, Serialize};
+
+use quorate_topology::LayoutInfo;
+
+use quorate_registry::settings::StorageAmount;
+
+use super::api::BucketInfo;
+use super::charts::{PartitionInfo, PartitionsReport};
+use super::control::ClusterControl;
+use super::error::AdminError;
+use super::rate_limits::BucketReport;
+
+/// The response to `GET /v1/ring/partitions`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionMap {
+    /// The ring partitions.
+    #[serde(flatten)]
+    pub ring: PartitionsReport,
+    /// The partition number of each entry of `partitions`. It equals the entry's index until the
+    /// ring doubles.
+    #[serde(default)]
+    pub numbers: Vec<u32>,
+    /// The ranges of all split index shards.
+    #[serde(default)]
+    pub ranges: Vec<RangeInfo>,
+}
+
+/// One range of an index shard.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RangeInfo {
+    /// The range's partition number.
+    pub partition: u32,
+    /// The name of the range's bucket; `null` if the bucket was deleted.
+    pub bucket: Option<String>,
+    /// The range's replicas, whose number does not depend on the replication factor.
+    #[serde(flatten)]
+    pub placement: PartitionInfo,
+}
+
+/// A bucket with its settings, usage and redundancy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketDetails {
+    /// The bucket and its settings.
+    #[serde(flatten)]
+    pub bucket: BucketInfo,
+    /// The bucket's current redundancy; `null` if the responding node has no layout.
+    #[serde(default)]
+    pub redundancy: Option<BucketRedundancy>,
+}
+
+/// The redundancy of a bucket, computed from the current placement and the nodes that are down.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketRedundancy {
+    /// The number of ranges; 0 if no index shard is split or widened.
+    pub ranges: u32,
+    /// The smallest number of metadata replicas of any index shard or range.
+    pub metadata_replicas: u8,
+    /// The number of metadata replicas that the bucket's erasure codes need.
+    pub metadata_replicas_wanted: u8,
+    /// The reason why the cluster does not add the missing metadata replicas, if there is one.
+    pub narrow_because: Option<String>,
+    /// The number of members that are down. The tolerances count further failures.
+    pub nodes_down: u32,
+    /// The failures that all parts survive.
+    pub survives: Survival,
+    /// The names of the parts that survive the fewest node failures while staying available.
+    pub limited_by: Vec<String>,
+    /// The metadata, the replicated bodies, and the bodies in each erasure code.
+    pub parts: Vec<BucketPart>,
+}
+
+/// One way in which a bucket stores data.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketPart {
+    /// The name: `metadata`, `replicated bodies`, or a code such as `4+2 bodies`.
+    pub name: String,
+    /// The failures that this part survives.
+    pub survives: Survival,
+}
+
+/// The simultaneous failures that data survives, whichever nodes or zones fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Survival {
+    /// The failures through which metadata stays readable and writable, and bodies stay readable;
+    /// `null` if some data is already unavailable.
+    pub available: Option<Tolerance>,
+    /// The permanent failures that lose no data that has reached all of its nodes; `null` if some
+    /// data already depends on nodes that are down.
+    pub durable: Option<Tolerance>,
+    /// The permanent failures that lose no write that was only just acknowledged; `null` if such a
+    /// write may already depend on nodes that are down.
+    pub recent_writes: Option<Tolerance>,
+}
+
+/// A number of node failures, or alternatively of zone failures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tolerance {
+    /// The number of nodes.
+    pub nodes: u8,
+    /// The number of whole zones.
+    pub zones: u8,
+}
+
+/// A bucket with its settings, usage, redundancy, rate limits and key-value entries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketOverview {
+    /// The bucket with its settings, usage, redundancy and rate limits.
+    #[serde(flatten)]
+    pub report: BucketReport,
+    /// The part of `holds` that belongs to the key-value API. Each key counts as one object.
+    #[serde(default)]
+    pub values: Option<StorageAmount>,
+}
+
+type Control = State<Arc<dyn ClusterControl>>;
+
+pub(super) async fn partitions(State(control): Control) -> Result<Json<PartitionMap>, AdminError> {
+    control.partition_map().await.map(Json)
+}
+
+pub(super) async fn bucket(
+    State(control): Control,
+    Path(name): Path<String>,
+) -> Result<Json<BucketOverview>, AdminError> {
+    let bucket = control.bucket(&name).await?;
+    let details = BucketDetails { bucket, redundancy: control.bucket_redundancy(&name) };
+    let values = control.bucket_values(&name).await;
+    Ok(Json(BucketOverview { report: BucketReport::new(&*control, details), values }))
+}
+
+pub(super) async fn stage_doubling(
+    State(control): Control,
+) -> Result<Json<LayoutInfo>, AdminError> {
+    control.stage_doubling().await.map(Json)
+}

@@ -1,0 +1,194 @@
+//! Bucket endpoints of the console. They determine which buckets a session sees and which
+//! credential the session uses for each bucket.
+//!
+//! The console has its own listing because S3's ListBuckets returns only the buckets that a
+//! credential owns, and omits the consistency level and quota.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::rejection::JsonRejection;
+use axum::extract::{Path, State};
+use futures_util::future::join_all;
+use serde::Serialize;
+
+use quorate_cluster::tables::Level;
+use quorate_registry::settings::{
+    KvMode, OpenUploads, Quota, RateLimits, Right, StorageAmount, StorageClass,
+};
+use quorate_registry::{BucketRecord, Registry, Versioning};
+
+use super::error::ConsoleError;
+use super::frontend::ConsoleState;
+use super::rights::{Permissions, account_rights};
+use super::sessions::{Principal, SessionKey};
+
+/// Maximum number of buckets in one request for usage.
+const USAGE_BUCKETS_MAX: usize = 20;
+
+/// A bucket as presented to a session.
+#[derive(Serialize)]
+pub(super) struct BucketView {
+    name: String,
+    created_unix_ms: u64,
+    level: Level,
+    n: u8,
+    /// Effective replication factor. It is less than `n` if the cluster has too few storage nodes.
+    replicas: u8,
+    class: StorageClass,
+    kv: KvMode,
+    /// The S3 versioning status, or `None` if versioning was never enabled.
+    versioning: Option<&'static str>,
+    is_locked: bool,
+    is_public: bool,
+    quota: Quota,
+    rate_limits: RateLimits,
+    /// Current usage. It is returned for a single bucket but not in listings.
+    holds: Option<StorageAmount>,
+    /// The bucket's incomplete multipart uploads. Like `holds`, this is returned only for a single
+    /// bucket.
+    open_uploads: Option<OpenUploads>,
+    /// Name of the credential that signs the session's requests, or `None` if no credential has
+    /// access.
+    used_as: Option<String>,
+    /// Permissions of that credential on the bucket.
+    rights: Vec<Right>,
+}
+
+/// Returns the credential that an operator's requests use for `bucket`: the bucket owner's
+/// credential, or otherwise the credential with the most permissions. This does not escalate
+/// privileges, because an operator can create a credential with full access.
+fn operator_credential(registry: &Registry, bucket: &BucketRecord) -> Option<Arc<SessionKey>> {
+    let credential = registry.credential_of(&bucket.owner).or_else(|| {
+        let grantees = bucket.settings.grants.iter();
+        let credentials = grantees.filter_map(|(owner, _)| registry.credential_of(owner));
+        credentials.max_by_key(|credential| account_rights(bucket, &credential.owner).len())
+    })?;
+    Some(Arc::new(SessionKey::from(&*credential)))
+}
+
+impl ConsoleState {
+    /// Returns the credential that signs the session's requests for `bucket`.
+    pub(super) fn credential_for(
+        &self,
+        principal: &Principal,
+        bucket: &str,
+    ) -> Result<Arc<SessionKey>, ConsoleError> {
+        if let Principal::Key(credential) = principal {
+            return Ok(Arc::clone(credential));
+        }
+        self.check_ready()?;
+        let registry = self.config.catalog.directory();
+        let record =
+            registry.bucket(bucket).ok_or_else(|| ConsoleError::NoBucket(bucket.into()))?;
+        operator_credential(registry, &record)
+            .ok_or_else(|| ConsoleError::NoCredential(bucket.into()))
+    }
+
+    /// Returns the permissions of a session, or `None` for an operator.
+    fn permissions(&self, principal: &Principal) -> Result<Option<Permissions>, ConsoleError> {
+        match principal {
+            Principal::Operator => Ok(None),
+            Principal::Key(key) => Ok(Some(Permissions::of(self.resolve(key)?))),
+        }
+    }
+
+    /// Describes `bucket` for a session with these permissions, or for an operator. Returns `None`
+    /// if the session has no access to it.
+    fn view(&self, permissions: Option<&Permissions>, bucket: &BucketRecord) -> Option<BucketView> {
+        let (used_as, rights) = match permissions {
+            Some(permissions) => {
+                let rights = Some(permissions.rights(bucket)).filter(|it| !it.is_empty())?;
+                (Some(permissions.name().to_owned()), rights)
+            }
+            None => match operator_credential(self.config.catalog.directory(), bucket) {
+                Some(key) => (Some(key.name.clone()), account_rights(bucket, &key.account)),
+                None => (None, Vec::new()),
+            },
+        };
+        Some(BucketView {
+            name: bucket.name.to_string(),
+            created_unix_ms: bucket.created.0,
+            level: bucket.level,
+            n: bucket.n,
+            replicas: self.config.catalog.replicas_of(bucket),
+            class: bucket.settings.class,
+            kv: bucket.settings.kv,
+            versioning: match bucket.versioning {
+                Versioning::Never => None,
+                Versioning::Enabled => Some("Enabled"),
+                Versioning::Suspended => Some("Suspended"),
+            },
+            is_locked: bucket.lock.is_some(),
+            is_public: bucket.settings.is_open(),
+            quota: bucket.settings.quota,
+            rate_limits: bucket.settings.rate_limits,
+            holds: None,
+            open_uploads: None,
+            used_as,
+            rights,
+        })
+    }
+}
+
+pub(super) async fn list_buckets(
+    State(shared): State<Arc<ConsoleState>>,
+    principal: Principal,
+) -> Result<Json<Vec<BucketView>>, ConsoleError> {
+    shared.check_ready()?;
+    let permissions = shared.permissions(&principal)?;
+    let buckets = shared.config.catalog.directory().buckets();
+    Ok(Json(
+        buckets.iter().filter_map(|bucket| shared.view(permissions.as_ref(), bucket)).collect(),
+    ))
+}
+
+pub(super) async fn get_bucket(
+    State(shared): State<Arc<ConsoleState>>,
+    principal: Principal,
+    Path(name): Path<String>,
+) -> Result<Json<BucketView>, ConsoleError> {
+    shared.check_ready()?;
+    let catalog = &shared.config.catalog;
+    let missing = || ConsoleError::NoBucket(name.clone());
+    let bucket = catalog.directory().bucket(&name).ok_or_else(missing)?;
+    let permissions = shared.permissions(&principal)?;
+    let view = shared.view(permissions.as_ref(), &bucket).ok_or_else(missing)?;
+    let may_see_usage = permissions.is_none_or(|permissions| permissions.may_see_usage(&bucket));
+    let usage = if may_see_usage { Some(catalog.usage_of(&bucket).await) } else { None };
+    let (holds, open_uploads) = usage.map(|usage| (usage.objects, usage.open_uploads)).unzip();
+    Ok(Json(BucketView { holds, open_uploads, ..view }))
+}
+
+/// The usage of one bucket in the bucket list.
+#[derive(Serialize)]
+pub(super) struct UsageView {
+    holds: StorageAmount,
+    /// Whether every shard was counted. Otherwise the amounts are lower bounds.
+    is_complete: bool,
+}
+
+/// Returns the usage of the named buckets, and omits those whose usage the session may not see.
+/// Counting can be slow, so the application requests it after it has shown the list.
+pub(super) async fn usage(
+    State(shared): State<Arc<ConsoleState>>,
+    principal: Principal,
+    names: Result<Json<Vec<String>>, JsonRejection>,
+) -> Result<Json<BTreeMap<String, UsageView>>, ConsoleError> {
+    let Json(names) = names.map_err(|error| ConsoleError::Invalid(error.body_text()))?;
+    if names.len() > USAGE_BUCKETS_MAX {
+        let message = format!("request the usage of at most {USAGE_BUCKETS_MAX} buckets at once");
+        return Err(ConsoleError::Invalid(message));
+    }
+    shared.check_ready()?;
+    let (catalog, permissions) = (&shared.config.catalog, shared.permissions(&principal)?);
+    let mut buckets: Vec<_> =
+        names.iter().filter_map(|it| catalog.directory().bucket(it)).collect();
+    buckets.retain(|bucket| permissions.as_ref().is_none_or(|it| it.may_see_usage(bucket)));
+    let counts = buckets.into_iter().map(|bucket| async move {
+        let (usage, is_complete) = catalog.recent_usage_of(&bucket).await;
+        (bucket.name.to_string(), UsageView { holds: usage.objects, is_complete })
+    });
+    Ok(Json(join_all(counts).await.into_iter().collect()))
+}

@@ -1,0 +1,333 @@
+//! HTTP frontend of the console: routing, sign-in and sign-out.
+
+use std::sync::Arc;
+
+use axum::extract::rejection::JsonRejection;
+use axum::extract::{DefaultBodyLimit, FromRequestParts, Request, State};
+use axum::middleware::map_response;
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{any, get, post};
+use axum::{Extension, Json, Router};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use serde::{Deserialize, Serialize};
+use tower::ServiceExt as _;
+
+use quorate_access::audit::{self, Api as AuditedApi, Recorder};
+use quorate_access::identity_providers::Federation;
+use quorate_base::env::{Clock, Entropy};
+use quorate_catalog::Catalog;
+use quorate_registry::identities::{Principal as KeyPrincipal, PrincipalError};
+
+use super::archives::{self, Archives};
+use super::error::ConsoleError;
+use super::proxy::{Api, KvApi};
+use super::sessions::{Principal, SecretHash, SessionKey, Sessions};
+use super::{assets, buckets, links, outage, proxy, sign_on};
+
+/// Base path of the application.
+const BASE_PATH: &str = "/console/";
+/// Maximum size of a request body that the console parses itself, in bytes.
+const BODY_BYTES_MAX: usize = 16 << 10;
+/// Default Content Security Policy. It prevents a browser from running anything in a response that
+/// is not a console asset.
+const DEFAULT_CSP: &str = "sandbox; default-src 'none'; frame-ancestors 'none'";
+
+/// The ports on which the node serves the S3 API.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct S3Ports {
+    /// The HTTP port.
+    pub http: u16,
+    /// The HTTPS port, if TLS is enabled.
+    pub https: Option<u16>,
+}
+
+/// Dependencies and settings that the node provides to the console.
+pub struct ConsoleConfig {
+    /// The catalog, which provides credentials and buckets.
+    pub catalog: Catalog,
+    /// Handler of the admin API.
+    pub admin: Api,
+    /// Bearer token of the admin API.
+    pub admin_token: String,
+    /// Handler of the S3 API.
+    pub s3: Api,
+    /// S3 ports, used in share links and client configuration examples.
+    pub s3_ports: S3Ports,
+    /// Region used in request signatures.
+    pub region: String,
+    /// The same clock that the S3 API uses.
+    pub clock: Arc<dyn Clock>,
+    /// Source of randomness for session tokens.
+    pub entropy: Arc<dyn Entropy>,
+}
+
+/// State shared by all request handlers.
+pub(super) struct ConsoleState {
+    pub(super) config: ConsoleConfig,
+    pub(super) sessions: Sessions,
+    pub(super) archives: Archives,
+}
+
+/// HTTP service of the console. It is cheap to clone.
+#[derive(Clone)]
+pub struct Console(Router);
+
+impl Console {
+    /// Creates a console with no sessions.
+    #[must_use]
+    pub fn new(config: ConsoleConfig) -> Self {
+        let selection_limit = DefaultBodyLimit::max(archives::SELECTION_BYTES_MAX);
+        let routes = Router::new()
+            .route("/", get(|| async { Redirect::temporary(BASE_PATH) }))
+            .route("/console", get(|| async { Redirect::temporary(BASE_PATH) }))
+            .route(BASE_PATH, get(assets::serve))
+            .route("/console/{file}", get(assets::serve))
+            .route("/console/api/session", post(sign_in).get(describe).delete(sign_out))
+            .route("/console/api/buckets", get(buckets::list_buckets))
+            .route("/console/api/buckets/{name}", get(buckets::get_bucket))
+            .route("/console/api/links", post(links::create_link))
+            .route("/console/api/usage", post(buckets::usage))
+            .route("/console/api/archives", post(archives::create).layer(selection_limit))
+            .route("/console/archive/{ticket}", get(archives::download))
+            .route("/console/kv/{*path}", any(proxy::to_kv))
+            .route("/console/admin/{*path}", any(proxy::to_admin))
+            .route("/console/s3/{*path}", any(proxy::to_s3))
+            .route("/console/download/{*path}", get(proxy::download))
+            .merge(sign_on::routes())
+            .fallback(|request: Request| async move {
+                ConsoleError::PathNotFound(request.uri().path().into())
+            })
+            .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+            .layer(map_response(add_security_headers));
+        let (sessions, archives) = (Sessions::default(), Archives::default());
+        Self(routes.with_state(Arc::new(ConsoleState { config, sessions, archives })))
+    }
+
+    /// Enables the pages for key-value entries, which call `kv`.
+    pub fn with_kv(self, kv: Api) -> Self {
+        Self(self.0.layer(Extension(KvApi(kv))))
+    }
+
+    /// Records each S3 request for an archive as a separate audit event.
+    pub fn with_recorder(self, recorder: Recorder) -> Self {
+        Self(self.0.layer(Extension(recorder)))
+    }
+
+    /// Enables single sign-on, if `federation` has a client for the console.
+    pub fn with_federation(self, federation: Arc<Federation>) -> Self {
+        Self(self.0.layer(Extension(federation)))
+    }
+
+    /// Returns whether a request on the admin port belongs to the console: it has a console path,
+    /// or it is a browser's request for `/`.
+    #[must_use]
+    pub fn is_meant(request: &Request) -> bool {
+        let (path, headers) = (request.uri().path(), request.headers());
+        let accepted = headers.get(header::ACCEPT).and_then(|kinds| kinds.to_str().ok());
+        let is_visit = request.method() == Method::GET
+            && path == "/"
+            && accepted.is_some_and(|kinds| kinds.contains("text/html"));
+        is_visit || path == "/console" || path.starts_with(BASE_PATH)
+    }
+
+    /// Handles one request. Errors are returned as HTTP responses.
+    pub async fn handle(self, request: Request) -> Response {
+        audit::via_console();
+        self.0.oneshot(request).await.unwrap_or_else(|never| match never {})
+    }
+}
+
+/// Adds headers that prevent execution, caching and framing. Headers that the response already has
+/// are kept, because console assets set their own values.
+async fn add_security_headers(mut response: Response) -> Response {
+    for (name, value) in [
+        ("content-security-policy", DEFAULT_CSP),
+        ("cache-control", "no-store"),
+        ("x-content-type-options", "nosniff"),
+        ("referrer-policy", "no-referrer"),
+    ] {
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+    }
+    response
+}
+
+/// Returns the session token of a request.
+pub(super) fn token(headers: &HeaderMap) -> Option<&str> {
+    headers.get(header::AUTHORIZATION)?.to_str().ok()?.strip_prefix("Bearer ")
+}
+
+impl FromRequestParts<Arc<ConsoleState>> for Principal {
+    type Rejection = ConsoleError;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        state: &Arc<ConsoleState>,
+    ) -> Result<Self, ConsoleError> {
+        let token = token(&parts.headers).ok_or(ConsoleError::NoSession)?;
+        let principal = state.sessions.principal(token, state.config.clock.monotonic());
+        let principal = principal.ok_or(ConsoleError::NoSession)?;
+        if let Self::Key(credential) = &principal {
+            state.check_ready()?;
+            let resolved = state.resolve(credential);
+            if matches!(resolved, Err(ConsoleError::NoSession)) {
+                state.sessions.remove(token);
+            }
+            audit::principal(&*resolved?);
+        } else {
+            audit::operator();
+        }
+        Ok(principal)
+    }
+}
+
+/// Body of a sign-in request.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum SignInRequest {
+    Operator { token: String },
+    Owner { access_key_id: String, secret_access_key: String },
+}
+
+/// Session information returned to the application.
+#[derive(Serialize)]
+struct SessionInfo {
+    /// The session token, which is returned only at sign-in.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session: Option<String>,
+    is_operator: bool,
+    /// Name of the credential, or `None` for an operator.
+    name: Option<String>,
+    /// Whether the session acts with temporary credentials, which its user may copy.
+    is_temporary: bool,
+    region: String,
+    s3_ports: S3Ports,
+}
+
+impl ConsoleState {
+    /// Returns an error while this node's registry of buckets and credentials is not ready for
+    /// authorization decisions. The error omits the cause, because it can name other nodes.
+    pub(super) fn check_ready(&self) -> Result<(), ConsoleError> {
+        let reason = self.config.catalog.directory().unready();
+        reason.map_or(Ok(()), |_| Err(ConsoleError::Unavailable(outage::UNAVAILABLE.to_owned())))
+    }
+
+    /// Records the user of a session in the audit event.
+    pub(super) fn note_principal(&self, principal: &Principal) {
+        match principal {
+            Principal::Operator => audit::operator(),
+            Principal::Key(key) => self.resolve(key).iter().for_each(|it| audit::principal(it)),
+        }
+    }
+
+    /// Returns the current principal of a session's key, or an error if the key no longer works.
+    pub(super) fn resolve(&self, key: &SessionKey) -> Result<Arc<KeyPrincipal>, ConsoleError> {
+        let registry = self.config.catalog.directory();
+        match registry.principal(&key.access_key_id, key.session_token.as_deref()) {
+            Ok(principal) => {
+                let is_same = principal.secret_access_key() == key.secret_access_key
+                    && *principal.account() == key.account;
+                is_same.then_some(principal).ok_or(ConsoleError::NoSession)
+            }
+            Err(error @ PrincipalError::Behind) => {
+                Err(ConsoleError::Unavailable(error.to_string()))
+            }
+            Err(_) => Err(ConsoleError::NoSession),
+        }
+    }
+
+    fn verify(&self, request: &SignInRequest) -> Result<Principal, ConsoleError> {
+        let secrets_match =
+            |one: &str, other: &str| SecretHash::of(one).matches(SecretHash::of(other));
+        match request {
+            SignInRequest::Operator { token } if secrets_match(token, &self.config.admin_token) => {
+                audit::operator();
+                Ok(Principal::Operator)
+            }
+            SignInRequest::Operator { .. } => Err(ConsoleError::WrongToken),
+            SignInRequest::Owner { access_key_id, secret_access_key } => {
+                self.check_ready()?;
+                let stored = self.config.catalog.directory().principal(access_key_id, None).ok();
+                let key = stored.ok_or(ConsoleError::WrongCredential)?;
+                if !secrets_match(secret_access_key, key.secret_access_key()) {
+                    audit::claimed_key(access_key_id);
+                    return Err(ConsoleError::WrongCredential);
+                }
+                audit::principal(&key);
+                Ok(Principal::Key(Arc::new(SessionKey {
+                    access_key_id: access_key_id.clone(),
+                    secret_access_key: secret_access_key.clone(),
+                    session_token: None,
+                    account: key.account().clone(),
+                    name: key.name().to_owned(),
+                })))
+            }
+        }
+    }
+
+    fn session_info(&self, principal: &Principal) -> SessionInfo {
+        let name = match principal {
+            Principal::Operator => None,
+            Principal::Key(credential) => Some(credential.name.clone()),
+        };
+        let (region, s3_ports) = (self.config.region.clone(), self.config.s3_ports);
+        let is_temporary = matches!(principal, Principal::Key(key) if key.session_token.is_some());
+        SessionInfo {
+            session: None,
+            is_operator: name.is_none(),
+            name,
+            is_temporary,
+            region,
+            s3_ports,
+        }
+    }
+}
+
+async fn sign_in(
+    State(state): State<Arc<ConsoleState>>,
+    request: Result<Json<SignInRequest>, JsonRejection>,
+) -> Result<Response, ConsoleError> {
+    audit::operation(AuditedApi::Console, "SignIn");
+    let Json(request) = request.map_err(|_| {
+        ConsoleError::Invalid(
+            "invalid sign-in request: send a JSON object with either token, or access_key_id and \
+             secret_access_key"
+                .to_owned(),
+        )
+    })?;
+    state.open_session(state.verify(&request)?)
+}
+
+impl ConsoleState {
+    /// Creates a session for an authenticated user, and returns the response to the sign-in.
+    pub(super) fn open_session(&self, principal: Principal) -> Result<Response, ConsoleError> {
+        let session_info = self.session_info(&principal);
+        let ConsoleConfig { clock, entropy, .. } = &self.config;
+        let session =
+            self.sessions.create(principal, clock.monotonic(), &**entropy).ok_or_else(|| {
+                ConsoleError::Unavailable(
+                    "this node has too many console sessions; sign in on another node".to_owned(),
+                )
+            })?;
+        let session_info = SessionInfo { session: Some(session), ..session_info };
+        Ok((StatusCode::CREATED, Json(session_info)).into_response())
+    }
+}
+
+async fn describe(
+    State(state): State<Arc<ConsoleState>>,
+    principal: Principal,
+) -> Json<SessionInfo> {
+    Json(state.session_info(&principal))
+}
+
+async fn sign_out(State(state): State<Arc<ConsoleState>>, headers: HeaderMap) -> StatusCode {
+    audit::operation(AuditedApi::Console, "SignOut");
+    if let Some(token) = token(&headers) {
+        if let Some(principal) = state.sessions.principal(token, state.config.clock.monotonic()) {
+            state.note_principal(&principal);
+        }
+        state.sessions.remove(token);
+    }
+    StatusCode::NO_CONTENT
+}

@@ -1,0 +1,6 @@
+//! The admin API, MinIO's admin API, the web console and object health.
+
+pub mod admin_api;
+pub mod console;
+pub mod minio_admin;
+pub mod object_health;

@@ -1,0 +1,49 @@
+//! The creation of a bucket with a given mode, for callers that have no admin token.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+
+use quorate_cluster::tables::Level;
+use quorate_network::signature::RequestParts;
+use quorate_registry::settings::{BucketSettings, KvMode};
+use quorate_registry::{BucketName, CreateBucket, OwnerId, Registry, RegistryError};
+
+use super::error::{Kind, KvError};
+use super::response::{self, KvResponse};
+use super::route::BASE;
+
+/// Creates a bucket. `level` is the consistency level of its S3 objects.
+///
+/// # Errors
+/// Returns `bucket_exists` if the name belongs to another account or to a bucket of another mode.
+pub(super) async fn create(
+    registry: &Registry,
+    (name, owner, level): (&str, &OwnerId, Level),
+    parts: &RequestParts,
+) -> Result<KvResponse, KvError> {
+    let kv = parts.query.get("kv").and_then(KvMode::from_name);
+    let kv = kv.ok_or_else(|| KvError::invalid("the parameter 'kv' must be siblings or strong"))?;
+    let parsed = name.parse::<BucketName>().map_err(|error| KvError::invalid(error.to_string()))?;
+    let settings = Arc::new(BucketSettings { kv, ..BucketSettings::default() });
+    let creation = CreateBucket { settings, ..CreateBucket::new(parsed, owner.clone(), level) };
+    let status = match registry.create_bucket(creation).await {
+        Ok(_) => StatusCode::CREATED,
+        Err(RegistryError::BucketOwned) => {
+            if registry.bucket(name).is_none_or(|existing| existing.settings.kv != kv) {
+                let message = "you already own a bucket with this name, and its mode cannot be \
+                               changed; choose another name";
+                return Err(KvError::new(Kind::BucketExists, message));
+            }
+            StatusCode::OK
+        }
+        Err(error @ RegistryError::BucketTaken) => {
+            return Err(KvError::new(Kind::BucketExists, format!("{error}; choose another name")));
+        }
+        Err(RegistryError::Refused { reason }) => return Err(KvError::invalid(reason)),
+        Err(error) => return Err(quorate_catalog::CatalogError::from(error).into()),
+    };
+    let mut reply = response::empty(status);
+    response::set_header(&mut reply, "location", &format!("{BASE}{name}"));
+    Ok(reply)
+}

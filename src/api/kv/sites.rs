@@ -1,0 +1,58 @@
+//! The routing of key-value requests between sites. Only a bucket's home has its key-value data.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use http::{Request, Response};
+
+use quorate_network::signature::percent;
+use quorate_sync::sites::{
+    ClientApi, Forwarded, PlacementError, Placements, RequestClass, RoutedRequest,
+};
+
+use super::error::{Kind, KvError};
+use super::frontend::KvFrontend;
+use super::response;
+use super::route::{BASE, DOCUMENT};
+
+/// Returns the bucket that a request path names.
+fn bucket_of(path: &str) -> Option<String> {
+    let path = percent::decode(path).ok().filter(|path| path != DOCUMENT)?;
+    path.strip_prefix(BASE)?.split('/').next().map(str::to_owned)
+}
+
+impl KvFrontend {
+    /// Serves a request here, or forwards it to the home of its bucket.
+    pub async fn route_between_sites(
+        &self,
+        placements: &Placements,
+        request: Request<Body>,
+    ) -> Response<Body> {
+        let Some(bucket) = bucket_of(request.uri().path()) else {
+            return self.handle(request).await;
+        };
+        let routed = RoutedRequest {
+            api: ClientApi::Kv,
+            bucket,
+            is_virtual_hosted: false,
+            class: RequestClass::Home,
+            forwarded: request.extensions().get::<Arc<Forwarded>>().cloned(),
+        };
+        let method = request.method().clone();
+        let result = match Box::pin(placements.route(&routed)).await {
+            Ok(None) => return self.handle(request).await,
+            Ok(Some(site)) => Box::pin(placements.forward(&site, &routed, request)).await,
+            Err(error) => Err(error),
+        };
+        result.unwrap_or_else(|error| {
+            let error = match error {
+                PlacementError::NotFound(reason) => KvError::new(Kind::NoSuchBucket, reason),
+                PlacementError::Refused(reason) => KvError::new(Kind::InvalidRequest, reason),
+                PlacementError::Unavailable { outcome, reason } => {
+                    KvError { outcome: Some(outcome), ..KvError::new(Kind::Unavailable, reason) }
+                }
+            };
+            response::error(&error, &method, &self.new_request_id()).map(Body::from)
+        })
+    }
+}

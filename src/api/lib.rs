@@ -1,0 +1,4 @@
+//! The S3 and key-value APIs.
+
+pub mod kv;
+pub mod s3;

@@ -1,0 +1,627 @@
+//! Parsing, validation and rendering of `LifecycleConfiguration` documents.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use crate::s3::dates;
+use crate::s3::error::{Code, S3Error};
+use crate::s3::xml::{self, Element, Schema, Xml};
+use quorate_base::env::UnixMillis;
+use quorate_registry::settings::lifecycle::{
+    DAY, Expiration, LifecycleFilter, LifecycleRule, NoncurrentExpiration, NoncurrentTransition,
+    Transition, TransitionTime,
+};
+use quorate_registry::settings::{StorageClass, Tags};
+
+use super::tagging::{self, OBJECT_TAGS_MAX};
+
+/// Maximum number of rules. This limit and the next two match AWS.
+const RULES_MAX: usize = 1_000;
+const ID_CHARS_MAX: usize = 255;
+const NEWER_VERSIONS_MAX: u32 = 100;
+
+fn malformed() -> S3Error {
+    Code::MalformedXml.into()
+}
+
+fn invalid(message: impl Into<Cow<'static, str>>) -> S3Error {
+    S3Error::with(Code::InvalidArgument, message)
+}
+
+const PREFIX: Schema = Schema::text("Prefix");
+const TAGS: Schema = tagging::TAG.repeated();
+const LARGER: Schema = Schema::text("ObjectSizeGreaterThan");
+const SMALLER: Schema = Schema::text("ObjectSizeLessThan");
+const FILTER: Schema = Schema::of(
+    "Filter",
+    &[Schema::of("And", &[PREFIX, TAGS, LARGER, SMALLER]), PREFIX, TAGS, LARGER, SMALLER],
+);
+const EXPIRATION: Schema = Schema::of(
+    "Expiration",
+    &[Schema::text("Days"), Schema::text("Date"), Schema::text("ExpiredObjectDeleteMarker")],
+);
+const RULE: Schema = Schema::of(
+    "Rule",
+    &[
+        Schema::text("ID"),
+        Schema::text("Status"),
+        PREFIX,
+        FILTER,
+        EXPIRATION,
+        Schema::of(
+            "NoncurrentVersionExpiration",
+            &[Schema::text("NoncurrentDays"), Schema::text("NewerNoncurrentVersions")],
+        ),
+        Schema::of("AbortIncompleteMultipartUpload", &[Schema::text("DaysAfterInitiation")]),
+        Schema::of(
+            "Transition",
+            &[Schema::text("Days"), Schema::text("Date"), Schema::text("StorageClass")],
+        )
+        .repeated(),
+        Schema::of(
+            "NoncurrentVersionTransition",
+            &[
+                Schema::text("NoncurrentDays"),
+                Schema::text("NewerNoncurrentVersions"),
+                Schema::text("StorageClass"),
+            ],
+        )
+        .repeated(),
+    ],
+);
+const SCHEMA: Schema = Schema::of("LifecycleConfiguration", &[RULE.repeated()]);
+
+/// Parses the rules of a `LifecycleConfiguration`. A rule without an ID gets an empty ID.
+///
+/// # Errors
+/// Returns `MalformedXML`, `InvalidArgument` or `InvalidRequest`, matching AWS for each kind of
+/// mistake.
+pub(crate) fn parse(document: &[u8]) -> Result<Vec<LifecycleRule>, S3Error> {
+    let root = xml::parse(document, &SCHEMA)?;
+    if !(1..=RULES_MAX).contains(&root.children.len()) {
+        return Err(malformed());
+    }
+    let rules = root.children.iter().map(rule).collect::<Result<Vec<_>, _>>()?;
+    let mut names = BTreeSet::new();
+    if rules.iter().any(|rule| !rule.id.is_empty() && !names.insert(rule.id.as_str())) {
+        let message = "Rule ID must be unique. Found same ID for more than one rule.";
+        return Err(invalid(message));
+    }
+    Ok(rules)
+}
+
+fn rule(element: &Element) -> Result<LifecycleRule, S3Error> {
+    let mut rule = LifecycleRule::default();
+    let (mut status, mut filter) = (None, None);
+    for child in &element.children {
+        let text = child.text.trim();
+        match child.name {
+            "ID" => text.clone_into(&mut rule.id),
+            "Status" => status = Some(text),
+            "Prefix" if filter.is_none() => {
+                let (prefix, is_bare) = (Some(child.text.clone()), true);
+                filter = Some(LifecycleFilter { prefix, is_bare, ..LifecycleFilter::default() });
+            }
+            "Filter" if filter.is_none() => filter = Some(parse_filter(child)?),
+            "Expiration" => (rule.expiration, rule.keeps_markers) = expiration(child)?,
+            "NoncurrentVersionExpiration" => {
+                let message = "'NoncurrentDays' for NoncurrentVersionExpiration action must be a \
+                               positive integer";
+                let days = days(child.child("NoncurrentDays"), message)?;
+                rule.noncurrent = Some(noncurrent(child, days)?);
+            }
+            "Transition" => rule.transitions.push(transition(child)?),
+            "NoncurrentVersionTransition" => {
+                let message =
+                    "'NoncurrentDays' in NoncurrentVersionTransition action must be nonnegative";
+                let after =
+                    noncurrent(child, days_or_zero(child.child("NoncurrentDays"), message)?)?;
+                let class = target(child)?;
+                rule.noncurrent_transitions.push(NoncurrentTransition { after, class });
+            }
+            "AbortIncompleteMultipartUpload" => {
+                let message = "'DaysAfterInitiation' for AbortIncompleteMultipartUpload action \
+                               must be a positive integer";
+                rule.abort_uploads = Some(days(child.child("DaysAfterInitiation"), message)?);
+            }
+            _ => return Err(malformed()),
+        }
+    }
+    rule.enabled = match status {
+        Some("Enabled") => true,
+        Some("Disabled") => false,
+        _ => return Err(malformed()),
+    };
+    rule.filter = filter.ok_or_else(malformed)?;
+    check(&rule)?;
+    Ok(rule)
+}
+
+fn check(rule: &LifecycleRule) -> Result<(), S3Error> {
+    let reject = |message: &'static str| Err(S3Error::with(Code::InvalidRequest, message));
+    if rule.id.chars().count() > ID_CHARS_MAX {
+        return Err(invalid("ID length should not exceed allowed limit of 255"));
+    }
+    let expires = rule.expiration.is_some() || rule.keeps_markers;
+    if !expires && rule.noncurrent.is_none() && rule.abort_uploads.is_none() && !rule.moves() {
+        return reject("At least one action needs to be specified in a rule.");
+    }
+    check_transitions(rule)?;
+    let filter = &rule.filter;
+    let by_object =
+        !filter.tags.is_empty() || filter.larger_than.is_some() || filter.smaller_than.is_some();
+    if by_object && rule.abort_uploads.is_some() {
+        return reject(
+            "AbortIncompleteMultipartUpload cannot be specified with Tags or object sizes.",
+        );
+    }
+    if by_object && rule.expiration == Some(Expiration::DeleteMarker) {
+        return reject("ExpiredObjectDeleteMarker cannot be specified with Tags or object sizes.");
+    }
+    Ok(())
+}
+
+/// Checks that transitions have distinct storage classes, do not mix days with dates, and precede
+/// the expiration.
+fn check_transitions(rule: &LifecycleRule) -> Result<(), S3Error> {
+    let reject = |code, message: String| Err(S3Error::with(code, message));
+    let prefix = rule.filter.prefix.as_deref().unwrap_or_default();
+    let current = rule.transitions.iter().map(|it| it.class);
+    let noncurrent = rule.noncurrent_transitions.iter().map(|it| it.class);
+    let actions: [(_, Vec<StorageClass>); 2] =
+        [("Transition", current.collect()), ("NoncurrentVersionTransition", noncurrent.collect())];
+    for (action, classes) in actions {
+        if classes.iter().collect::<BTreeSet<_>>().len() < classes.len() {
+            let message = format!(
+                "'StorageClass' must be different for '{action}' actions in same 'Rule' with prefix \
+                 '{prefix}'"
+            );
+            return reject(Code::InvalidRequest, message);
+        }
+    }
+    for transition in &rule.transitions {
+        let is_mixed = match (transition.after, rule.expiration) {
+            (TransitionTime::Days(_), Some(Expiration::Date(_)))
+            | (TransitionTime::Date(_), Some(Expiration::Days(_))) => true,
+            (TransitionTime::Days(transition_time), Some(Expiration::Days(expiry)))
+                if expiry <= transition_time =>
+            {
+                let message = format!(
+                    "'Days' in the Expiration action for prefix '{prefix}' must be greater than 'Days' in the \
+                     Transition action"
+                );
+                return reject(Code::InvalidArgument, message);
+            }
+            _ => false,
+        };
+        let first = rule.transitions.first().map(|first| first.after);
+        let is_days = |time| matches!(time, TransitionTime::Days(_));
+        if is_mixed || first.map(is_days) != Some(is_days(transition.after)) {
+            let message = format!(
+                "Found mixed 'Date' and 'Days' based Expiration and Transition actions in lifecycle rule \
+                 for prefix '{prefix}'"
+            );
+            return reject(Code::InvalidRequest, message);
+        }
+    }
+    if let Some(expiry) = rule.noncurrent
+        && rule
+            .noncurrent_transitions
+            .iter()
+            .any(|transition_time| expiry.days <= transition_time.after.days)
+    {
+        let message = format!(
+            "'NoncurrentDays' in the NoncurrentVersionExpiration action for prefix '{prefix}' must be \
+             greater than 'NoncurrentDays' in the NoncurrentVersionTransition action"
+        );
+        return reject(Code::InvalidArgument, message);
+    }
+    Ok(())
+}
+
+/// Parses a `Filter`, which has no criteria, one criterion, or several inside an `And`. AWS
+/// requires the `And`, but other stores accept several criteria without it, so this parser does
+/// too. All criteria must match in either form.
+fn parse_filter(element: &Element) -> Result<LifecycleFilter, S3Error> {
+    let and = element.all("And").next();
+    if and.is_some_and(|and| and.children.is_empty()) {
+        return Err(malformed());
+    }
+    let is_and = and.is_some();
+    let mut filter = LifecycleFilter { is_and, ..LifecycleFilter::default() };
+    let mut pairs = Vec::new();
+    let size = |element: &Element| element.text.trim().parse::<u64>().map(Some);
+    let and = and.into_iter().flat_map(|and| &and.children);
+    for element in element.children.iter().filter(|child| child.name != "And").chain(and) {
+        match element.name {
+            "Prefix" => {
+                let longer = match filter.prefix.take() {
+                    Some(other) if other.starts_with(&element.text) => other,
+                    Some(other) if !element.text.starts_with(&other) => return Err(malformed()),
+                    _ => element.text.clone(),
+                };
+                filter.prefix = Some(longer);
+            }
+            "Tag" => {
+                let text = |name: &str| element.child(name).map(str::to_owned);
+                pairs.push(text("Key").zip(text("Value")).ok_or_else(malformed)?);
+            }
+            "ObjectSizeGreaterThan" if filter.larger_than.is_none() => {
+                filter.larger_than = size(element).map_err(|_| malformed())?;
+            }
+            "ObjectSizeLessThan" if filter.smaller_than.is_none() => {
+                filter.smaller_than = size(element).map_err(|_| malformed())?;
+            }
+            _ => return Err(malformed()),
+        }
+    }
+    let tags = Tags::new(pairs, OBJECT_TAGS_MAX);
+    filter.tags = tags.map_err(|error| S3Error::with(Code::InvalidRequest, error.to_string()))?;
+    Ok(filter)
+}
+
+/// Parses a required, positive number of days.
+fn days(text: Option<&str>, message: &'static str) -> Result<u32, S3Error> {
+    Some(days_or_zero(text, message)?).filter(|days| *days > 0).ok_or_else(|| invalid(message))
+}
+
+/// Parses a required number of days that may be zero, as it may be for transitions.
+fn days_or_zero(text: Option<&str>, message: &'static str) -> Result<u32, S3Error> {
+    let days = text.ok_or_else(malformed)?.trim().parse::<i64>().map_err(|_| malformed())?;
+    u32::try_from(days).map_err(|_| invalid(message))
+}
+
+/// Parses an `Expiration`. The returned flag is true if `ExpiredObjectDeleteMarker` is explicitly
+/// false.
+fn expiration(element: &Element) -> Result<(Option<Expiration>, bool), S3Error> {
+    let marker = match element.child("ExpiredObjectDeleteMarker").map(str::trim) {
+        Some("true") => Some(true),
+        Some("false") => Some(false),
+        Some(_) => return Err(malformed()),
+        None => None,
+    };
+    let expiration = match (element.child("Days"), element.child("Date"), marker) {
+        (Some(text), None, None | Some(false)) => {
+            let message = "'Days' for Expiration action must be a positive integer";
+            Some(Expiration::Days(days(Some(text), message)?))
+        }
+        (None, Some(text), None | Some(false)) => Some(Expiration::Date(midnight(text)?)),
+        (None, None, Some(true)) => Some(Expiration::DeleteMarker),
+        (None, None, Some(false)) => None,
+        _ => return Err(malformed()),
+    };
+    Ok((expiration, marker == Some(false)))
+}
+
+fn midnight(text: &str) -> Result<UnixMillis, S3Error> {
+    let seconds = dates::parse_iso(text.trim()).and_then(|date| u64::try_from(date).ok());
+    let seconds = seconds.ok_or_else(malformed)?;
+    if seconds % DAY.as_secs() != 0 {
+        return Err(invalid("'Date' must be at midnight GMT"));
+    }
+    Ok(UnixMillis(seconds.saturating_mul(1_000)))
+}
+
+/// Parses the target storage class of a transition. `STANDARD` and `REDUCED_REDUNDANCY` are not
+/// valid targets.
+fn target(element: &Element) -> Result<StorageClass, S3Error> {
+    let text = element.child("StorageClass").ok_or_else(malformed)?.trim();
+    let named = StorageClass::ALL.into_iter().find(|class| class.name() == text);
+    named.filter(|class| *class > StorageClass::ReducedRedundancy).ok_or_else(malformed)
+}
+
+fn transition(element: &Element) -> Result<Transition, S3Error> {
+    let after = match (element.child("Days"), element.child("Date")) {
+        (Some(text), None) => {
+            let message = "'Days' in Transition action must be nonnegative";
+            TransitionTime::Days(days_or_zero(Some(text), message)?)
+        }
+        (None, Some(text)) => TransitionTime::Date(midnight(text)?),
+        _ => return Err(malformed()),
+    };
+    Ok(Transition { after, class: target(element)? })
+}
+
+fn noncurrent(element: &Element, days: u32) -> Result<NoncurrentExpiration, S3Error> {
+    let retained = element.child("NewerNoncurrentVersions").map(|text| {
+        let retained = text.trim().parse::<u32>().map_err(|_| malformed())?;
+        let message = "'NewerNoncurrentVersions' must be between 1 and 100";
+        if (1..=NEWER_VERSIONS_MAX).contains(&retained) {
+            Ok(retained)
+        } else {
+            Err(invalid(message))
+        }
+    });
+    Ok(NoncurrentExpiration { days, kept: retained.transpose()? })
+}
+
+/// Renders `rules` as a `LifecycleConfiguration` document.
+pub(crate) fn document(rules: &[LifecycleRule]) -> Xml {
+    let mut xml = Xml::document("LifecycleConfiguration");
+    for rule in rules {
+        xml.open("Rule").text("ID", &rule.id);
+        write_filter(&mut xml, &rule.filter);
+        xml.text("Status", if rule.enabled { "Enabled" } else { "Disabled" });
+        if rule.expiration.is_some() || rule.keeps_markers {
+            xml.open("Expiration");
+            if let Some(expiration) = rule.expiration {
+                match expiration {
+                    Expiration::Days(days) => xml.value("Days", days),
+                    Expiration::Date(date) => xml.text("Date", &dates::iso(date)),
+                    Expiration::DeleteMarker => xml.value("ExpiredObjectDeleteMarker", true),
+                };
+            }
+            if rule.keeps_markers {
+                xml.value("ExpiredObjectDeleteMarker", false);
+            }
+            xml.close();
+        }
+        for transition in &rule.transitions {
+            xml.open("Transition");
+            match transition.after {
+                TransitionTime::Days(days) => xml.value("Days", days),
+                TransitionTime::Date(date) => xml.text("Date", &dates::iso(date)),
+            };
+            xml.text("StorageClass", transition.class.name()).close();
+        }
+        if let Some(noncurrent) = rule.noncurrent {
+            xml.open("NoncurrentVersionExpiration");
+            write_noncurrent(&mut xml, noncurrent);
+            xml.close();
+        }
+        for transition in &rule.noncurrent_transitions {
+            xml.open("NoncurrentVersionTransition");
+            write_noncurrent(&mut xml, transition.after);
+            xml.text("StorageClass", transition.class.name()).close();
+        }
+        if let Some(days) = rule.abort_uploads {
+            xml.open("AbortIncompleteMultipartUpload").value("DaysAfterInitiation", days).close();
+        }
+        xml.close();
+    }
+    xml
+}
+
+fn write_noncurrent(xml: &mut Xml, noncurrent: NoncurrentExpiration) {
+    xml.value("NoncurrentDays", noncurrent.days);
+    if let Some(retained) = noncurrent.kept {
+        xml.value("NewerNoncurrentVersions", retained);
+    }
+}
+
+fn write_filter(xml: &mut Xml, filter: &LifecycleFilter) {
+    if filter.is_bare {
+        xml.text("Prefix", filter.prefix.as_deref().unwrap_or_default());
+        return;
+    }
+    let sizes = [filter.larger_than, filter.smaller_than].into_iter().flatten().count();
+    let several = usize::from(filter.prefix.is_some()) + filter.tags.len() + sizes > 1;
+    let is_and = filter.is_and || several;
+    xml.open("Filter");
+    if is_and {
+        xml.open("And");
+    }
+    if let Some(prefix) = &filter.prefix {
+        xml.text("Prefix", prefix);
+    }
+    for (key, value) in filter.tags.iter() {
+        xml.open("Tag").text("Key", key).text("Value", value).close();
+    }
+    if let Some(size) = filter.larger_than {
+        xml.value("ObjectSizeGreaterThan", size);
+    }
+    if let Some(size) = filter.smaller_than {
+        xml.value("ObjectSizeLessThan", size);
+    }
+    if is_and {
+        xml.close();
+    }
+    xml.close();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Code, LifecycleRule, document, parse};
+    use quorate_base::codec::{decode_message, encode_message};
+
+    fn parsed(rule: &str) -> Result<String, Code> {
+        let text = format!("<LifecycleConfiguration>{rule}</LifecycleConfiguration>");
+        let rules = parse(text.as_bytes()).map_err(|error| error.code)?;
+        let rules: Vec<LifecycleRule> = decode_message(&encode_message(&rules).unwrap()).unwrap();
+        let rendered = document(&rules).finish();
+        assert_eq!(parse(rendered.as_bytes()).unwrap(), rules, "{rendered}");
+        Ok(rendered)
+    }
+
+    fn rule(inner: &str) -> String {
+        format!("<Rule><Status>Enabled</Status>{inner}</Rule>")
+    }
+
+    const LEGACY_PREFIX: &str = "<Prefix>a</Prefix>";
+    const DAYS: &str = "<Expiration><Days>1</Days></Expiration>";
+
+    #[test]
+    fn rules_round_trip() {
+        let tag = "<Tag><Key>k</Key><Value>v</Value></Tag>";
+        for (inner, expected) in [
+            (LEGACY_PREFIX.to_owned(), "<Prefix>a</Prefix><Status>"),
+            ("<Filter/>".to_owned(), "<Filter></Filter>"),
+            (
+                "<Filter><Prefix>a</Prefix></Filter>".to_owned(),
+                "<Filter><Prefix>a</Prefix></Filter>",
+            ),
+            (
+                format!("<Filter><And><Prefix>a</Prefix>{tag}</And></Filter>"),
+                "<Filter><And><Prefix>a</Prefix><Tag>",
+            ),
+            (
+                "<Filter><ObjectSizeLessThan>5</ObjectSizeLessThan></Filter>".to_owned(),
+                "<Filter><ObjectSizeLessThan>5</ObjectSizeLessThan></Filter>",
+            ),
+        ] {
+            let text = parsed(&rule(&format!("{inner}{DAYS}"))).unwrap();
+            assert!(text.contains(expected), "{text}");
+        }
+        let others = "<NoncurrentVersionExpiration><NoncurrentDays>2</NoncurrentDays>\
+            <NewerNoncurrentVersions>3</NewerNoncurrentVersions></NoncurrentVersionExpiration>\
+            <AbortIncompleteMultipartUpload><DaysAfterInitiation>4</DaysAfterInitiation>\
+            </AbortIncompleteMultipartUpload><Expiration><Date>2017-09-27T00:00:00Z</Date>\
+            </Expiration>";
+        assert!(
+            parsed(&rule(&format!("{LEGACY_PREFIX}{others}")))
+                .unwrap()
+                .contains("2017-09-27T00:00:00")
+        );
+    }
+
+    /// Terraform reads the configuration back and waits until it is identical to the one that it
+    /// sent.
+    #[test]
+    fn equivalent_forms_of_a_rule_are_preserved() {
+        let tag = |key: &str| format!("<Tag><Key>{key}</Key><Value></Value></Tag>");
+        let (prefix, days) = ("<Prefix></Prefix>", "<Days>1</Days>");
+        let larger = "<ObjectSizeGreaterThan>0</ObjectSizeGreaterThan>";
+        let marker =
+            |is: bool| format!("<ExpiredObjectDeleteMarker>{is}</ExpiredObjectDeleteMarker>");
+        for (filter, expiration) in [
+            (String::new(), days.to_owned()),
+            (prefix.to_owned(), days.to_owned()),
+            (tag("k"), days.to_owned()),
+            (format!("<And>{prefix}</And>"), days.to_owned()),
+            (format!("<And>{}</And>", tag("k")), days.to_owned()),
+            (
+                format!("<And>{prefix}{}{}{}{larger}</And>", tag("b"), tag("a"), tag("C")),
+                days.to_owned(),
+            ),
+            (prefix.to_owned(), marker(true)),
+            (prefix.to_owned(), marker(false)),
+            (prefix.to_owned(), format!("{days}{}", marker(false))),
+        ] {
+            let sent = format!(
+                "<Rule><ID>a</ID><Filter>{filter}</Filter><Status>Enabled</Status>\
+                 <Expiration>{expiration}</Expiration></Rule>"
+            );
+            let rendered = parsed(&sent).unwrap();
+            assert!(rendered.contains(&sent), "{sent}\n{rendered}");
+        }
+    }
+
+    #[test]
+    fn each_invalid_rule_returns_the_aws_error_code() {
+        let expires =
+            |inner: &str| rule(&format!("{LEGACY_PREFIX}<Expiration>{inner}</Expiration>"));
+        let named = |id: &str| rule(&format!("<ID>{id}</ID>{LEGACY_PREFIX}{DAYS}"));
+        for (text, code) in [
+            (String::new(), Code::MalformedXml),
+            (rule(DAYS), Code::MalformedXml),
+            (rule(LEGACY_PREFIX), Code::InvalidRequest),
+            (rule(&format!("{LEGACY_PREFIX}<Filter/>{DAYS}")), Code::MalformedXml),
+            (
+                rule(&format!("<Filter><Prefix>a</Prefix><Prefix>b</Prefix></Filter>{DAYS}")),
+                Code::MalformedXml,
+            ),
+            (
+                format!("<Rule><Status>enabled</Status>{LEGACY_PREFIX}{DAYS}</Rule>"),
+                Code::MalformedXml,
+            ),
+            (expires("<Days>0</Days>"), Code::InvalidArgument),
+            (expires("<Date>1970-08-22T19:08:21Z</Date>"), Code::InvalidArgument),
+            (expires("<Days>1</Days><Date>2017-09-27T00:00:00Z</Date>"), Code::MalformedXml),
+            (named(&"a".repeat(256)), Code::InvalidArgument),
+            (format!("{}{}", named("a"), named("a")), Code::InvalidArgument),
+            (rule(&format!("{LEGACY_PREFIX}<Transition/>")), Code::MalformedXml),
+        ] {
+            assert_eq!(parsed(&text).err(), Some(code), "{text}");
+        }
+    }
+
+    #[test]
+    fn unknown_misplaced_or_duplicate_elements_are_rejected() {
+        let old = "<NoncurrentDays>1</NoncurrentDays>";
+        let retained = |name: &str| {
+            let inner = format!("{old}<{name}>3</{name}>");
+            rule(&format!(
+                "{LEGACY_PREFIX}<NoncurrentVersionExpiration>{inner}</NoncurrentVersionExpiration>"
+            ))
+        };
+        let filtered = |inner: &str| rule(&format!("<Filter>{inner}</Filter>{DAYS}"));
+        let larger = "<ObjectSizeGreaterThan>9</ObjectSizeGreaterThan>";
+        parsed(&retained("NewerNoncurrentVersions")).unwrap();
+        parsed(&filtered(larger)).unwrap();
+        for text in [
+            retained("NewerNonCurrentVersions"),
+            retained("NoncurrentDays"),
+            filtered("logs/"),
+            filtered("<Prefix>logs/<Suffix>a</Suffix></Prefix>"),
+            filtered("<And>logs/</And>"),
+            filtered("<And/>"),
+            filtered("<Tag><Key>k</Key><Value>v</Value><Prefix>logs/</Prefix></Tag>"),
+            filtered(&format!("{larger}<And>{larger}</And>")),
+            rule(&format!("logs/{LEGACY_PREFIX}{DAYS}")),
+            rule(&format!("{LEGACY_PREFIX}{DAYS}{DAYS}")),
+            format!("logs/{}", rule(&format!("{LEGACY_PREFIX}{DAYS}"))),
+        ] {
+            assert_eq!(parsed(&text).err(), Some(Code::MalformedXml), "{text}");
+        }
+    }
+
+    #[test]
+    fn documents_from_real_clients_are_accepted() {
+        let s3cmd = "  <Rule>\n    <ID>a</ID>\n    <Prefix/>\n    <Status>Enabled</Status>\n    \
+            <Expiration>\n      <Days>1</Days>\n    </Expiration>\n  </Rule>\n";
+        let tags = "<Tag><Key>k</Key><Value/></Tag><Tag><Key>l</Key><Value/></Tag>";
+        let several = format!("<Prefix></Prefix><And><Prefix>a</Prefix>{tags}</And>");
+        for text in [
+            s3cmd.to_owned(),
+            rule(&format!("<ID/><Filter> </Filter>{DAYS}")),
+            rule(&format!("<Filter><Prefix></Prefix></Filter>{DAYS}")),
+            rule(&format!("<Filter>{several}</Filter>{DAYS}")),
+        ] {
+            parsed(&text).unwrap();
+        }
+    }
+
+    #[test]
+    fn transitions_round_trip_and_are_validated_as_in_aws() {
+        let to = |when: &str, class: &str| {
+            format!("<Transition>{when}<StorageClass>{class}</StorageClass></Transition>")
+        };
+        let old = |days: i8, class: &str| {
+            format!(
+                "<NoncurrentVersionTransition><NoncurrentDays>{days}</NoncurrentDays>\
+                 <StorageClass>{class}</StorageClass></NoncurrentVersionTransition>"
+            )
+        };
+        let (zero, one) = ("<Days>0</Days>", "<Days>1</Days>");
+        let date = "<Date>2017-09-27T00:00:00Z</Date>";
+        for inner in [
+            to(zero, "GLACIER"),
+            old(0, "GLACIER"),
+            to(one, "STANDARD_IA") + &to("<Days>2</Days>", "DEEP_ARCHIVE"),
+            old(1, "ONEZONE_IA") + &old(2, "GLACIER_IR"),
+        ] {
+            let rendered = parsed(&rule(&format!("{LEGACY_PREFIX}{inner}"))).unwrap();
+            assert!(rendered.contains(&inner), "{inner}\n{rendered}");
+        }
+        let ends = "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays>\
+                    </NoncurrentVersionExpiration>";
+        for (inner, code) in [
+            (to(one, "STANDARD"), Code::MalformedXml),
+            (to(one, "glacier"), Code::MalformedXml),
+            (to("", "GLACIER"), Code::MalformedXml),
+            (to("<Days>-1</Days>", "GLACIER"), Code::InvalidArgument),
+            (to(one, "GLACIER") + &to(zero, "GLACIER"), Code::InvalidRequest),
+            (to(one, "STANDARD_IA") + &to(date, "GLACIER"), Code::InvalidRequest),
+            (to(date, "GLACIER") + DAYS, Code::InvalidRequest),
+            (to(one, "GLACIER") + DAYS, Code::InvalidArgument),
+            (old(-1, "GLACIER"), Code::InvalidArgument),
+            (old(1, "GLACIER") + ends, Code::InvalidArgument),
+        ] {
+            assert_eq!(
+                parsed(&rule(&format!("{LEGACY_PREFIX}{inner}"))).err(),
+                Some(code),
+                "{inner}"
+            );
+        }
+    }
+}

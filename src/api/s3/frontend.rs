@@ -1,0 +1,477 @@
+//! The entry point of the S3 frontend, which turns one HTTP request into one HTTP response.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use http::request::Parts;
+use http::{Method, Response, StatusCode};
+
+use quorate_access::audit;
+use quorate_access::rate_limit::{RateLimiter, is_throttled};
+use quorate_base::env::log::{self, Instrument as _};
+use quorate_base::env::{Clock, Entropy, UnixMillis, deadline_in, timeout_at};
+use quorate_catalog::{Catalog, CatalogError};
+use quorate_cluster::tables::{Level, Outcome};
+use quorate_network::http::Caller as Peer;
+use quorate_network::signature::{self, Authenticated, Authenticator, Payload};
+use quorate_registry::settings::Right;
+use quorate_sync::bucket_replication::exact::SUPPORT_HEADER;
+use quorate_sync::events::WatchHub;
+use quorate_sync::sites::Forwarded;
+
+use super::access::attributes::RequestAttributes;
+use super::access::authorize::authorize;
+use super::access::caller::Caller;
+use super::admission::Admission;
+use super::audit_notes;
+use super::body::{BodyExpectations, BodyKind, UnreadBody};
+use super::call::{Call, FrontendState};
+use super::dates;
+use super::endpoints::health::{self, Health};
+use super::endpoints::welcome::{self, ConsolePorts};
+use super::error::{Code, S3Error};
+use super::features::cors;
+use super::form::{self, Form};
+use super::metrics;
+use super::operation::Operation;
+use super::rate_limits::{self, DeferredCharge};
+use super::reply::{self, Reply, RequestIds};
+use super::request::Request;
+use super::request::addressing;
+use super::request::headers::{self, LEVEL_HEADER};
+
+/// Timeout for receiving the fields of a browser form. It is short because the sender is
+/// unauthenticated until the fields have arrived.
+const FORM_FIELDS_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The region reported when none is configured. Quorate also follows the special cases that AWS has
+/// for this region.
+pub(super) const DEFAULT_REGION: &str = "us-east-1";
+
+/// The configuration and dependencies of the S3 frontend.
+#[derive(Clone)]
+pub struct S3Config {
+    /// The region for which requests must be signed. `None` accepts any region.
+    pub region: Option<String>,
+    /// Domain suffixes for virtual-hosted-style requests. With `s3.example.org`, the host
+    /// `photos.s3.example.org` addresses the bucket `photos`.
+    pub root_domains: Vec<String>,
+    /// The source of node and cluster health.
+    pub health: Arc<dyn Health>,
+    /// The console ports that the welcome page links to.
+    pub console: ConsolePorts,
+    /// The default consistency level for new buckets.
+    pub default_level: Level,
+    /// The clock for timeouts and signature expiry.
+    pub clock: Arc<dyn Clock>,
+    /// The source of randomness for request IDs.
+    pub entropy: Arc<dyn Entropy>,
+    /// Maximum number of in-flight requests.
+    pub requests_max: usize,
+    /// Maximum number of request bodies that are received concurrently.
+    pub bodies_max: usize,
+}
+
+/// The S3 request handler, backed by a [`Catalog`]. It is cheap to clone.
+#[derive(Clone)]
+pub struct S3Frontend {
+    pub(super) shared: Arc<FrontendState>,
+}
+
+impl S3Frontend {
+    /// Creates a frontend that serves `catalog`.
+    #[must_use]
+    pub fn new(catalog: Catalog, config: S3Config) -> Self {
+        let (registry, clock) = (catalog.directory().clone(), Arc::clone(&config.clock));
+        let shared = FrontendState {
+            limiter: RateLimiter::new(registry, clock, config.requests_max, config.bodies_max),
+            catalog,
+            authenticator: Authenticator::new(config.region.as_deref()),
+            accepts_any_region: config.region.is_none(),
+            region: config.region.unwrap_or_else(|| DEFAULT_REGION.to_owned()),
+            root_domains: config.root_domains,
+            health: config.health,
+            console: config.console,
+            default_level: config.default_level,
+            clock: config.clock,
+            entropy: config.entropy,
+            admission: Admission::new(config.requests_max, config.bodies_max),
+            watch_hub: OnceLock::new(),
+            notifier: OnceLock::new(),
+            placements: OnceLock::new(),
+        };
+        Self { shared: Arc::new(shared) }
+    }
+
+    /// Returns this frontend with the hub that announces its operations and serves its listeners.
+    /// Only the first call has an effect.
+    #[must_use]
+    pub fn with_watch_hub(self, hub: WatchHub) -> Self {
+        self.shared.watch_hub.get_or_init(|| hub);
+        self
+    }
+
+    /// Returns this frontend with the notifier that sends the events of its reads.
+    pub fn with_notifier(self, notifier: Option<quorate_sync::events::Notifier>) -> Self {
+        drop(notifier.map(|notifier| self.shared.notifier.set(notifier)));
+        self
+    }
+
+    /// Returns the rate limiter, so that the node's other APIs can share it.
+    pub fn rate_limiter(&self) -> RateLimiter {
+        self.shared.limiter.clone()
+    }
+
+    /// Handles one request. The body is polled only after the request has been authenticated and
+    /// authorized. This method never fails, because errors are returned as S3 error responses.
+    pub async fn handle<B>(&self, request: http::Request<B>) -> Response<Body>
+    where
+        B: http_body::Body<Data = Bytes> + Send + 'static,
+        B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let request = request.map(Body::new);
+        let response = match self.shared.placements.get().filter(|it| it.is_active()) {
+            Some(placements) => self.route_between_sites(placements, request).boxed(),
+            None => self.serve_here(request),
+        };
+        response.await
+    }
+
+    /// Serves a request from this cluster's data.
+    pub(super) fn serve_here(&self, request: http::Request<Body>) -> BoxFuture<'_, Reply> {
+        let ids = Arc::new(RequestIds::generate(&*self.shared.entropy));
+        let span = log::debug_span!("s3", request_id = %ids.request);
+        // Box the future so that the connection task does not hold the state of every operation
+        // inline.
+        Box::pin(self.respond(request, ids).instrument(span))
+    }
+
+    async fn respond(&self, request: http::Request<Body>, ids: Arc<RequestIds>) -> Reply {
+        let started = self.shared.clock.monotonic();
+        let (parts, mut body) = request.into_parts();
+        let method = parts.method.clone();
+        let resource = parts.uri.path().to_owned();
+        let peer = parts.extensions.get::<Peer>().copied();
+        let parsed = self.parse(parts).inspect(audit_notes::request);
+        let bucket = parsed.as_ref().ok().and_then(|it| it.bucket.clone()).unwrap_or_default();
+        let cors_request = parsed.as_ref().ok().and_then(cors::CrossOriginRequest::from_request);
+        let is_region_probe = parsed.as_ref().is_ok_and(is_head_of_bucket);
+        let admitted = match parsed {
+            Ok(request) => self.receive((request, peer), &mut body, &ids).await,
+            Err(error) => Err(error),
+        };
+        let mut level = None;
+        let (name, result) = match admitted {
+            Ok(Dispatch::Responded(name, reply)) => (name, Ok(reply)),
+            Ok(Dispatch::Admitted(mut admitted)) => {
+                let name = admitted.operation.name();
+                level = admitted.operation.served_level(&admitted.call);
+                let deferred_charge = admitted.deferred_charge.take();
+                let result = self.run(admitted, body).await;
+                if let Some(charge) = deferred_charge {
+                    charge.settle(&self.shared.limiter, &result);
+                }
+                (name, result)
+            }
+            Err(error) => ("Refused", Err(error)),
+        };
+        let mut reply = result.unwrap_or_else(|error| {
+            let mut reply = reply::error(&error, &method, &resource, &ids);
+            // The sender of an exact replica must not mistake this error for a lack of support.
+            if method == Method::POST {
+                reply::set(&mut reply, SUPPORT_HEADER, "1");
+            }
+            reply
+        });
+        // Report the requested consistency level if the handler reported no level, for example
+        // after an error.
+        if let Some(level) = level.filter(|_| !reply.headers().contains_key(LEVEL_HEADER)) {
+            reply::set(&mut reply, LEVEL_HEADER, &level.to_string());
+        }
+        if let Some(bucket) = self.shared.catalog.directory().bucket(&bucket) {
+            cors::add_headers(&bucket.settings.cors, cors_request.as_ref(), &mut reply);
+        }
+        // Clients discover a bucket's region by sending an unsigned HEAD and reading this header
+        // from the 403 response.
+        if is_region_probe && reply.status() == StatusCode::FORBIDDEN {
+            reply::set(&mut reply, "x-amz-bucket-region", &self.shared.region);
+        }
+        reply::set(&mut reply, "x-amz-request-id", &ids.request);
+        reply::set(&mut reply, "x-amz-id-2", &ids.host);
+        audit_notes::reply(name, &reply);
+        record_metrics(name, &bucket, &reply, self.shared.clock.monotonic().since(started));
+        self.shared.limiter.delay_rejection(reply)
+    }
+
+    /// Parses the request line and headers, taking the bucket from the host or the path.
+    pub(super) fn parse(&self, parts: Parts) -> Result<Request, S3Error> {
+        if let Some(forwarded) = parts.extensions.get::<Arc<Forwarded>>() {
+            let bucket = forwarded.host_bucket.clone();
+            return Request::from_parts(parts, |_| bucket);
+        }
+        // PUT and HEAD on `/` have no meaning in path style. For these requests, the host must
+        // therefore name a bucket, even if that bucket does not exist yet.
+        let may_name_missing_bucket =
+            parts.uri.path() == "/" && matches!(parts.method, Method::PUT | Method::HEAD);
+        let roots = &self.shared.root_domains;
+        let is_bucket = |name: &str| may_name_missing_bucket || self.is_bucket(name);
+        Request::from_parts(parts, |host| signature::bucket_of_host(host, roots, is_bucket))
+    }
+
+    fn is_bucket(&self, name: &str) -> bool {
+        self.shared.catalog.directory().bucket(name).is_some()
+    }
+
+    /// Serves the endpoints that are not S3 operations, and admits all other requests.
+    async fn receive(
+        &self,
+        (request, peer): (Request, Option<Peer>),
+        body: &mut Body,
+        ids: &Arc<RequestIds>,
+    ) -> Result<Dispatch, S3Error> {
+        if let Some(check) = health::requested_check(&request, |name| self.is_bucket(name)) {
+            let reply = health::respond(check, &*self.shared.health).await;
+            return Ok(Dispatch::Responded("HealthCheck", reply));
+        }
+        if welcome::is_browser_request(&request) {
+            let page = welcome::page(&request, peer, self.shared.console);
+            return Ok(Dispatch::Responded("Welcome", page));
+        }
+        match form::decoder(&request) {
+            Some(decoder) => self.admit_form(decoder, (request, peer), body, ids).await,
+            None => self.admit(request, peer, ids),
+        }
+    }
+
+    async fn run(&self, admitted: Admitted, body: Body) -> Result<Reply, S3Error> {
+        let Admitted { operation, call, payload, expectations, form, .. } = admitted;
+        // A document stays in memory until the operation has finished.
+        let may_be_buffered =
+            operation.body_kind() != BodyKind::Bytes && !http_body::Body::is_end_stream(&body);
+        let length = if may_be_buffered { expectations.length } else { Some(0) };
+        let length_max = operation.document_bytes_max();
+        let _permit = self.shared.admission.admit_document(&call.caller, length, length_max)?;
+        let pacer = match operation.body_kind() {
+            BodyKind::Bytes => call.start_upload(expectations.length)?,
+            _ => None,
+        };
+        let clock = self.shared.clock.clone();
+        let Some(form) = form else {
+            return operation
+                .run(call, UnreadBody { body, payload, declared: expectations, clock, pacer })
+                .await;
+        };
+        let (form_response, body) = form.open(body);
+        let put = call.request.clone();
+        let result = operation
+            .run(call, UnreadBody { body, payload, declared: expectations, clock, pacer })
+            .await?;
+        Ok(form_response.render(&put, result))
+    }
+
+    /// Runs all checks that precede reading the body: readiness, authentication and authorization.
+    fn admit(
+        &self,
+        mut request: Request,
+        peer: Option<Peer>,
+        ids: &Arc<RequestIds>,
+    ) -> Result<Dispatch, S3Error> {
+        self.check_ready()?;
+        if cors::is_preflight(&request) {
+            let reply = cors::preflight(self.shared.catalog.directory(), &request)?;
+            return Ok(Dispatch::Responded("Preflight", reply));
+        }
+        let now = self.shared.clock.wall();
+        let (caller, payload) = self.authenticate(&request, now)?;
+        request.adopt_presigned_headers();
+        self.authorize(request, (caller, peer), payload, ids).map(Dispatch::Admitted)
+    }
+
+    /// Admits a browser form. Its fields are read first, because they contain the signature.
+    async fn admit_form(
+        &self,
+        decoder: form::Decoder,
+        (form_request, peer): (Request, Option<Peer>),
+        body: &mut Body,
+        ids: &Arc<RequestIds>,
+    ) -> Result<Dispatch, S3Error> {
+        self.check_ready()?;
+        let shared = &self.shared;
+        let bucket = form_request.bucket()?;
+        if shared.catalog.directory().bucket(bucket).is_none() {
+            return Err(S3Error::new(Code::NoSuchBucket).detail("BucketName", bucket));
+        }
+        let form_permit = shared.admission.admit_form()?;
+        let deadline = deadline_in(&*shared.clock, FORM_FIELDS_TIMEOUT);
+        let form = timeout_at(&*shared.clock, deadline, Form::read(decoder, body)).await;
+        let form = form.ok_or(Code::RequestTimeout)??;
+        drop(form_permit);
+        let (caller, sizes) = match form.field("policy") {
+            // A form without a policy is an anonymous request.
+            None => (Caller::Anonymous, None),
+            Some(policy) => {
+                let find = shared.catalog.directory().principals();
+                let signer = shared.authenticator.authenticate_policy(
+                    policy,
+                    |name| form.field(name),
+                    find,
+                )?;
+                audit::principal(&signer);
+                let now = dates::seconds(shared.clock.wall());
+                (
+                    Caller::Signed(signer),
+                    Some(form.check_policy(policy, form_request.bucket()?, now)?),
+                )
+            }
+        };
+        let request = form.request(&form_request).inspect(audit_notes::request)?;
+        let mut admitted = self.authorize(request, (caller, peer), Payload::Unsigned, ids)?;
+        admitted.expectations.sizes = sizes;
+        admitted.form = Some(form);
+        Ok(Dispatch::Admitted(admitted))
+    }
+
+    fn check_ready(&self) -> Result<(), S3Error> {
+        match self.shared.catalog.directory().unready() {
+            None => Ok(()),
+            // The registry is not loaded yet, so a lookup could wrongly report a bucket as missing.
+            Some(reason) => {
+                Err(CatalogError::Unavailable { outcome: Outcome::None, reason }.into())
+            }
+        }
+    }
+
+    /// Parses and authorizes the operation, and acquires its upload permit.
+    fn authorize(
+        &self,
+        mut request: Request,
+        (caller, peer): (Caller, Option<Peer>),
+        payload: Payload,
+        ids: &Arc<RequestIds>,
+    ) -> Result<Admitted, S3Error> {
+        let shared = &self.shared;
+        headers::remove_empty(&mut request.base.headers);
+        addressing::check(&request, |name| self.is_candidate_bucket(&request, name, &caller))?;
+        let operation = Operation::parse(&request).map_err(|error| match caller {
+            // Do not reveal to anonymous callers which features are unsupported.
+            Caller::Anonymous if error.code == Code::NotImplemented => Code::AccessDenied.into(),
+            _ => error,
+        })?;
+        let request = Arc::new(request);
+        let copy_source = operation.copy_source().map(ToString::to_string);
+        // A copy uses memory and time like an upload.
+        let transfers_data = operation.body_kind() == BodyKind::Bytes || copy_source.is_some();
+        let attributes = RequestAttributes {
+            request: Arc::clone(&request),
+            peer,
+            now: shared.clock.wall(),
+            copy_source,
+            tags: None,
+            lock: None,
+            upload: None,
+        };
+        let access = authorize(shared.catalog.directory(), &caller, &operation, attributes)
+            .map_err(|error| {
+                let is_candidate = |name: &str| self.is_candidate_bucket(&request, name, &caller);
+                addressing::explain(error, &request, is_candidate)
+            });
+        let kind = rate_limits::request_kind(&operation, &request.method);
+        let deferred_charge =
+            rate_limits::admit(&shared.limiter, &caller, access.as_ref().ok(), kind)?;
+        let access = access?;
+        operation.reject_unsupported_headers(&request)?;
+        let expectations =
+            BodyExpectations::from_request(&request, &payload, operation.body_kind())?;
+        // Only a PutObject can count as a small upload, which needs no buffer slot. A part needs a
+        // buffer regardless of its size, and the size of a copy is not known yet.
+        let length = expectations.length.filter(|_| matches!(operation, Operation::PutObject(_)));
+        let permit = transfers_data
+            .then(|| shared.admission.admit_body(&caller, length).map(Arc::new))
+            .transpose()?;
+        let (shared, ids) = (shared.clone(), ids.clone());
+        let call = Call { shared, request, caller, peer, access, ids, permit, catalog: None };
+        let call = call.with_write_context(&operation, peer);
+        Ok(Admitted { operation, call, payload, expectations, form: None, deferred_charge })
+    }
+
+    /// Returns whether the client may have meant `name`, a prefix of the request's host, as a
+    /// bucket name. The caller must be able to read that bucket, and the host must not be a root
+    /// domain.
+    fn is_candidate_bucket(&self, request: &Request, name: &str, caller: &Caller) -> bool {
+        let can_read = |owner| {
+            self.shared
+                .catalog
+                .directory()
+                .bucket(name)
+                .is_some_and(|it| it.lets(owner, Right::Read))
+        };
+        caller.owner().is_some_and(can_read)
+            && !signature::is_root_domain(&request.host, &self.shared.root_domains)
+    }
+
+    /// Returns the caller and the payload framing. A request without a signature is anonymous, and
+    /// an invalid signature is an error.
+    fn authenticate(
+        &self,
+        request: &Request,
+        now: UnixMillis,
+    ) -> Result<(Caller, Payload), S3Error> {
+        if let Some(payload) = signature::unsigned_payload(request)? {
+            return Ok((Caller::Anonymous, payload));
+        }
+        let find = self.shared.catalog.directory().principals();
+        let now = dates::seconds(now);
+        let Authenticated { credential, payload } =
+            self.shared.authenticator.authenticate(request, now, find)?;
+        audit::principal(&credential);
+        Ok((Caller::Signed(credential), payload))
+    }
+}
+
+fn is_head_of_bucket(request: &Request) -> bool {
+    request.method == Method::HEAD && request.bucket.is_some() && request.key.is_none()
+}
+
+/// The result of the checks that run before the body is polled.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "the value is destructured immediately, and the large variant is the common one"
+)]
+enum Dispatch {
+    /// The operation may run.
+    Admitted(Admitted),
+    /// The response is already complete. The string is the operation label for metrics.
+    Responded(&'static str, Reply),
+}
+
+struct Admitted {
+    operation: Operation,
+    call: Call,
+    payload: Payload,
+    expectations: BodyExpectations,
+    /// The browser form that carried the request, if any.
+    form: Option<Form>,
+    /// The charge to the bucket's rate limit, if it depends on the result of the operation.
+    deferred_charge: Option<DeferredCharge>,
+}
+
+fn record_metrics(operation: &'static str, bucket: &str, reply: &Reply, time: Duration) {
+    let status = reply.status();
+    let class = match status.as_u16() / 100 {
+        2 => "2xx",
+        3 => "3xx",
+        4 => "4xx",
+        _ if is_throttled(reply) => "throttled",
+        _ => "5xx",
+    };
+    metrics::REQUESTS.with_label_values(&[operation, class]).inc();
+    metrics::LATENCY.with_label_values(&[operation]).observe(time.as_secs_f64());
+    let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+    let bytes = http_body::Body::size_hint(reply.body()).exact();
+    let status = status.as_u16();
+    log::debug!(operation, bucket, status, bytes, micros, "request completed");
+}

@@ -1,0 +1,68 @@
+//! Metrics of the S3 frontend.
+
+use std::sync::LazyLock;
+
+use prometheus::{HistogramVec, IntCounter, IntCounterVec};
+
+use quorate_base::env::metrics::{counter, counters, latencies};
+
+/// Completed requests by operation and status class (such as `2xx`).
+pub(super) static REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    counters(
+        "quorate_s3_requests_total",
+        "Number of completed S3 requests, by operation name and HTTP status class (such as 2xx). \
+         The class is throttled if a rate limit rejected the request.",
+        &["operation", "status"],
+    )
+});
+
+/// Time until the response headers are ready. It includes reading the request body but not sending
+/// the response body.
+pub(super) static LATENCY: LazyLock<HistogramVec> = LazyLock::new(|| {
+    latencies(
+        "quorate_s3_request_seconds",
+        "S3 request latency in seconds by operation name, measured until the response headers \
+         are ready.",
+        &["operation"],
+    )
+});
+
+/// Request body bytes received, excluding chunk framing.
+pub(super) static BYTES_IN: LazyLock<IntCounter> = LazyLock::new(|| {
+    counter(
+        "quorate_s3_bytes_in_total",
+        "Bytes received in S3 request bodies, excluding chunk framing.",
+    )
+});
+
+/// Object bytes sent.
+pub(super) static BYTES_OUT: LazyLock<IntCounter> = LazyLock::new(|| {
+    counter("quorate_s3_bytes_out_total", "Bytes of object data sent in S3 responses.")
+});
+
+/// Completed appends by result.
+pub(super) static APPENDS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    counters(
+        "quorate_s3_appends_total",
+        "Number of PutObject requests with a write offset, by result: appended, wrong_offset or \
+         failed.",
+        &["result"],
+    )
+});
+
+/// Completed website requests by status class (such as `2xx`).
+pub(super) static WEBSITE_REQUESTS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    counters(
+        "quorate_website_requests_total",
+        "Number of completed requests on the website listeners, by HTTP status class (such as 2xx).",
+        &["status"],
+    )
+});
+
+/// Listeners that were disconnected because their queue overflowed.
+pub(super) static SLOW_LISTENERS: LazyLock<IntCounter> = LazyLock::new(|| {
+    counter(
+        "quorate_watch_slow_listeners_total",
+        "Number of event listeners that were disconnected because they read too slowly.",
+    )
+});

@@ -1,0 +1,87 @@
+//! The receiving side of exact replication, which is an extension of the S3 API. The operation
+//! authorizes the request and passes its body to [`receive`].
+
+use axum::body::Body;
+use futures_util::{StreamExt, stream};
+
+use crate::s3::access::permission::Action;
+use crate::s3::body::UnreadBody;
+use crate::s3::call::Call;
+use crate::s3::error::{Code, S3Error};
+use crate::s3::reply::{self, Reply};
+use crate::s3::request::Request;
+use quorate_base::types::Key;
+use quorate_catalog::{BodySource, CatalogError, ObjectSettings};
+use quorate_sync::bucket_replication::exact::{
+    ExactResponse, QUERY_PARAMETER, ReplicaRights, ReplicaSender, RequestKind, RequestToken,
+    receive,
+};
+
+use super::version;
+
+/// The parameters of a request of the exact replication protocol.
+#[derive(Debug)]
+pub(crate) struct ReplicateObject {
+    token: RequestToken,
+    /// The key that the request changes, if any.
+    key: Option<Key>,
+}
+
+impl ReplicateObject {
+    pub(crate) fn parse(request: &Request) -> Result<Self, S3Error> {
+        version::reject(request)?;
+        let text = request.query.get(QUERY_PARAMETER).unwrap_or_default();
+        let invalid = |message: &'static str| S3Error::argument(QUERY_PARAMETER, text, message);
+        let token: RequestToken = text.parse().map_err(invalid)?;
+        if token.kind.is_write() != request.key.is_some() {
+            return Err(invalid("a write must name an object, and any other request a bucket"));
+        }
+        let key = token.kind.is_write().then(|| request.key()).transpose()?;
+        Ok(Self { token, key })
+    }
+
+    /// Returns the action that the request needs. A request without a key needs it for any key.
+    pub(crate) const fn action(&self) -> Action {
+        match self.token.kind {
+            RequestKind::Delete => Action::ReplicateDelete,
+            RequestKind::Hello | RequestKind::Object | RequestKind::Compare => {
+                Action::ReplicateObject
+            }
+        }
+    }
+
+    pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
+        let (permit, untagged) = (call.access.target()?, ObjectSettings::default());
+        if self.token.kind == RequestKind::Compare {
+            permit.check_action(Action::ListBucketVersions, &untagged)?;
+        }
+        // A replica must not achieve what a policy denies to an ordinary request.
+        let ordinary: &[Action] = match self.token.kind {
+            RequestKind::Object => &[Action::PutObject],
+            RequestKind::Delete => &[Action::DeleteObject, Action::DeleteObject.for_version()],
+            RequestKind::Hello | RequestKind::Compare => &[],
+        };
+        if ordinary.iter().any(|action| permit.is_denied(*action)) {
+            return Err(Code::AccessDenied.into());
+        }
+        let allows = |action| self.key.is_some() && permit.check_action(action, &untagged).is_ok();
+        let sender = ReplicaSender::Bucket(ReplicaRights {
+            key: self.key.clone(),
+            may_tag: allows(Action::ReplicateTags),
+            may_retain: allows(Action::RetainNewObject),
+            may_hold: allows(Action::HoldNewObject),
+        });
+        let pieces = stream::try_unfold(body.open(), |mut body| async move {
+            let Some(piece) = body.next().await? else {
+                body.verify()?;
+                return Ok::<_, CatalogError>(None);
+            };
+            Ok(Some((piece, body)))
+        });
+        let received = receive(call.catalog(), call.bucket()?, &sender, self.token, pieces.boxed());
+        let ExactResponse { status, body } = Box::pin(received).await;
+        let mut reply = reply::empty(status).map(|_| Body::from(body));
+        reply::set(&mut reply, "content-type", "application/octet-stream");
+        Ok(reply)
+    }
+}

@@ -1,0 +1,76 @@
+//! Helpers for declaring Prometheus metrics. Each module declares its metrics next to the code that
+//! updates them.
+//!
+//! Metrics do not affect a node's behaviour, so the registry is global instead of injected. Nodes
+//! that run in one process, as in the simulation, share their metrics.
+
+use crate::env::log;
+use prometheus::core::Collector;
+use prometheus::{
+    CounterVec, Encoder, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge,
+    IntGaugeVec, Opts, TextEncoder,
+};
+
+/// Upper bounds of the latency histogram buckets, in seconds (0.25 ms to 30 s).
+pub const LATENCY_BUCKETS: [f64; 16] = [
+    0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
+    30.0,
+];
+
+#[expect(
+    clippy::expect_used,
+    reason = "names and labels are literals, and tests register every metric"
+)]
+fn register<C: Collector + Clone + 'static>(result: prometheus::Result<C>) -> C {
+    let collector = result.expect("metric name and labels must be valid");
+    prometheus::register(Box::new(collector.clone()))
+        .expect("each metric must be registered only once");
+    collector
+}
+
+/// Registers a counter. Call it once per name, from a `LazyLock`.
+#[must_use]
+pub fn counter(name: &str, help: &str) -> IntCounter {
+    register(IntCounter::new(name, help))
+}
+
+/// Registers a counter with labels.
+#[must_use]
+pub fn counters(name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
+    register(IntCounterVec::new(Opts::new(name, help), labels))
+}
+
+/// Registers a floating-point counter of seconds, with labels.
+#[must_use]
+pub fn seconds(name: &str, help: &str, labels: &[&str]) -> CounterVec {
+    register(CounterVec::new(Opts::new(name, help), labels))
+}
+
+/// Registers a gauge.
+#[must_use]
+pub fn gauge(name: &str, help: &str) -> IntGauge {
+    register(IntGauge::new(name, help))
+}
+
+/// Registers a gauge with labels.
+#[must_use]
+pub fn gauges(name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
+    register(IntGaugeVec::new(Opts::new(name, help), labels))
+}
+
+/// Registers a latency histogram in seconds, with labels.
+#[must_use]
+pub fn latencies(name: &str, help: &str, labels: &[&str]) -> HistogramVec {
+    let options = HistogramOpts::new(name, help).buckets(LATENCY_BUCKETS.to_vec());
+    register(HistogramVec::new(options, labels))
+}
+
+/// Renders all registered metrics in the Prometheus text format.
+#[must_use]
+pub fn exposition() -> String {
+    let mut text = Vec::new();
+    if let Err(error) = TextEncoder::new().encode(&prometheus::gather(), &mut text) {
+        log::warn!(%error, "failed to encode metrics");
+    }
+    String::from_utf8(text).unwrap_or_default()
+}

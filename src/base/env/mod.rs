@@ -1,0 +1,28 @@
+//! Injected dependencies for time, randomness and task spawning.
+//!
+//! # Invariants
+//! 1. Higher layers read clocks, generate randomness and spawn tasks only through these traits, so
+//!    that the simulation can run the production code. `clippy.toml` denies the direct APIs.
+//! 2. A node's behaviour is a function of its inputs, its clock and its entropy source.
+//! 3. Deadlines and durations use [`Monotonic`]. [`UnixMillis`] is used for HLC timestamps and for
+//!    display.
+
+mod bulk_runtime;
+mod clock;
+mod cpu;
+mod entropy;
+pub mod log;
+pub mod metrics;
+pub mod mutation;
+pub mod probe;
+mod real;
+mod tasks;
+mod workers;
+
+pub use bulk_runtime::BulkThreads;
+pub use clock::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
+pub use cpu::{UnsupportedCpu, check_cpu};
+pub use entropy::Entropy;
+pub use real::{OsClock, OsEntropy, TokioTasks};
+pub use tasks::{TaskHandle, Tasks, blocking, is_bulk};
+pub use workers::{LastStep, NextStep, Step, Worker, WorkerPhase, WorkerState, Workers};

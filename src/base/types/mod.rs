@@ -1,0 +1,32 @@
+//! Basic types shared by all layers: ids, zones, keys, byte counts, and parsers for user input.
+//!
+//! # Invariants
+//! 1. Ids are never reused. They are 128 random bits from the injected entropy source.
+//! 2. A [`Key`] is 1 to 1,024 bytes of UTF-8 and may contain any character.
+
+mod bytecount;
+mod erasure_code;
+mod id;
+mod key;
+mod naming;
+mod network;
+mod plural;
+mod reencoding;
+mod replica_failures;
+mod user_input;
+mod zone;
+
+pub use bytecount::{ByteCount, ParseByteCountError};
+pub use erasure_code::{Code, ParseCodeError};
+pub use id::{BucketId, ClusterId, DiskId, ExtentId, NodeId, OperationId, ParseIdError, UploadId};
+pub use key::{InvalidKey, KEY_BYTES_MAX, Key};
+pub use naming::name_of;
+pub use naming::with_causes;
+#[doc(hidden)]
+pub use naming::with_names;
+pub use network::{Network, ParseNetworkError};
+pub use plural::counted;
+pub use reencoding::ReencodingProgress;
+pub use replica_failures::{FailureCause, ReplicaFailures};
+pub use user_input::{StringOrNumber, TextDecodeError, decode_text, scale_decimal, trim_value};
+pub use zone::Zone;

@@ -1,0 +1,151 @@
+//! The description of a key's or a version's state that clusters exchange.
+
+use serde::{Deserialize, Serialize};
+
+use crate::checksum::Checksum;
+use crate::encryption::Encryption;
+use crate::error::CatalogError;
+use crate::kms_attributes::KmsAttributes;
+use crate::locks::ObjectLock;
+use crate::records::{ObjectSettings, PartMetadata};
+use crate::rows::{Stamps, VersionId, VersionName};
+use quorate_base::causality::HybridTime;
+use quorate_base::cipher::stored_length;
+use quorate_base::types::Key;
+use quorate_registry::KeyName;
+use quorate_registry::settings::{EventKind, StorageClass};
+
+/// The encryption of an original.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum SourceEncryption {
+    /// The object is not encrypted.
+    Plain,
+    /// The object uses SSE-S3. Its plaintext is sent.
+    Cluster,
+    /// The object uses SSE-KMS. Its plaintext is sent.
+    Named(KeyName, KmsAttributes),
+    /// The object uses SSE-C. Its ciphertext and its wrapped data key are sent.
+    Customer(Box<Encryption>),
+}
+
+/// The metadata of an original object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SourceObject {
+    pub(super) size: u64,
+    pub(super) etag: String,
+    pub(super) headers: Vec<(String, String)>,
+    pub(super) checksums: Vec<Checksum>,
+    pub(super) parts: Vec<PartMetadata>,
+    pub(super) lock: ObjectLock,
+    pub(super) settings: ObjectSettings,
+    pub(super) class: StorageClass,
+    pub(super) encryption: SourceEncryption,
+}
+
+impl SourceObject {
+    /// Returns the sizes of the separately encrypted bodies of an SSE-C object.
+    pub(super) fn encrypted_sizes(&self) -> Option<Vec<u64>> {
+        let SourceEncryption::Customer(encryption) = &self.encryption else { return None };
+        Some(encryption.body_sizes(self.size, &self.parts))
+    }
+}
+
+/// The state of a key or version.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum SourceState {
+    /// An object.
+    Object(Box<SourceObject>),
+    /// A delete marker.
+    Marker,
+    /// The object or version was deleted permanently.
+    Deleted,
+}
+
+/// The current state of one key or version at the sender.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaChange {
+    /// The object key.
+    pub key: Key,
+    /// Whether the sender's bucket is versioned.
+    pub(super) is_versioned: bool,
+    /// The kind of the change that caused the request.
+    pub(super) kind: EventKind,
+    /// The name of the version. An unversioned object has the name [`VersionName::FIRST`].
+    pub(super) name: VersionName,
+    /// Whether the version has the ID `null`.
+    pub(super) is_null: bool,
+    /// The modification time.
+    pub(super) written: HybridTime,
+    pub(super) stamps: Stamps,
+    pub(super) state: SourceState,
+}
+
+impl ReplicaChange {
+    /// Returns whether the change is a deletion or a delete marker.
+    pub const fn is_deletion(&self) -> bool {
+        self.object().is_none()
+    }
+
+    /// Returns the number of bytes of data that a new replica needs.
+    pub fn data_length(&self) -> u64 {
+        let Some(object) = self.object() else { return 0 };
+        // The receiver calls this before it has validated the sizes.
+        let stored = |size: u64| stored_length(size.min(u64::MAX / 2));
+        match object.encrypted_sizes() {
+            Some(sizes) => sizes.into_iter().map(stored).fold(0, u64::saturating_add),
+            None => object.size,
+        }
+    }
+
+    /// Returns whether both changes describe the same data.
+    pub fn has_same_data(&self, other: &Self) -> bool {
+        self.data_identity() == other.data_identity()
+    }
+
+    /// Returns the values that identify the data among all data of the key.
+    pub(super) fn data_identity(&self) -> (VersionName, HybridTime, u32, Option<&str>) {
+        let etag = self.object().map(|object| object.etag.as_str());
+        (self.name, self.stamps.data.time, self.stamps.data.salt, etag)
+    }
+
+    pub(super) const fn object(&self) -> Option<&SourceObject> {
+        match &self.state {
+            SourceState::Object(object) => Some(object),
+            SourceState::Marker | SourceState::Deleted => None,
+        }
+    }
+
+    pub(super) const fn id(&self) -> VersionId {
+        if self.is_null { VersionId::Null } else { VersionId::Named(self.name) }
+    }
+}
+
+/// The result of applying a [`ReplicaChange`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplicaOutcome {
+    /// The receiver's state changed.
+    Applied,
+    /// The receiver already has this state or a later one.
+    Ignored,
+    /// The receiver has a state that was written in a later term.
+    Conflict,
+    /// The receiver lacks the data, which was not sent. Nothing was changed.
+    NeedsData,
+}
+
+/// The reason that a request of another cluster failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplicaError {
+    /// The request can never succeed.
+    #[error("the replica is not valid: {0}")]
+    Invalid(&'static str),
+    /// The sender lacks this permission.
+    #[error("access denied: allow the action {0} for the target's access key")]
+    Denied(&'static str),
+    /// An operator must correct a setting or a clock first.
+    #[error("{0}")]
+    Unready(&'static str),
+    /// The catalog failed or rejected the write.
+    #[error(transparent)]
+    Catalog(#[from] CatalogError),
+}

@@ -1,0 +1,142 @@
+//! Storage of a replica's data, which the receiver encrypts with its own keys.
+
+use bytes::Bytes;
+
+use crate::body::BodySource;
+use crate::encryption::{Encryption, NewEncryption};
+use crate::encryption_error::EncryptionError;
+use crate::error::CatalogError;
+use crate::kms_attributes::{KmsAttributes, is_managed_key_id, key_name_of_id};
+use crate::objects::SmallBodies;
+use crate::rows::BodyLocation;
+use quorate_base::causality::HybridTime;
+use quorate_base::types::{Key, UploadId};
+use quorate_registry::KeyName;
+use quorate_registry::settings::{DefaultKey, StorageClass};
+
+use super::admission::ReplicaSender;
+use super::change::{ReplicaChange, ReplicaError, SourceEncryption, SourceObject};
+use super::receiver::ReplicaReceiver;
+
+/// The data that accompanies a change.
+pub enum ReplicaData<'a> {
+    /// The data was not sent.
+    Withheld,
+    /// The data is the body of the request.
+    Attached(&'a mut dyn BodySource),
+    /// The data is in the chunks of this upload.
+    Staged(UploadId),
+}
+
+impl ReplicaData<'_> {
+    pub(super) const fn staging_upload(&self) -> Option<UploadId> {
+        match self {
+            Self::Staged(upload) => Some(*upload),
+            Self::Withheld | Self::Attached(_) => None,
+        }
+    }
+}
+
+/// The stored data of a replica, which no record references yet.
+#[derive(Clone, Debug)]
+pub(super) struct ReceivedBody {
+    pub(super) location: BodyLocation,
+    pub(super) inline: Bytes,
+    pub(super) class: StorageClass,
+    pub(super) encryption: Option<Box<Encryption>>,
+}
+
+impl ReplicaReceiver<'_> {
+    /// Stores or assembles the data of an object. Returns `None` if the data was withheld.
+    pub(super) async fn receive_body(
+        &self,
+        change: &ReplicaChange,
+        data: ReplicaData<'_>,
+        started_at: HybridTime,
+    ) -> Result<Option<ReceivedBody>, ReplicaError> {
+        let Some(object) = change.object() else { return Ok(None) };
+        let mut body = match data {
+            ReplicaData::Withheld => return Ok(None),
+            ReplicaData::Attached(source) => {
+                Box::pin(self.store_attached((&change.key, object), source, started_at)).await?
+            }
+            ReplicaData::Staged(upload) => {
+                Box::pin(self.assemble_chunks(change, upload, started_at)).await?
+            }
+        };
+        if let SourceEncryption::Customer(encryption) = &object.encryption {
+            body.encryption = Some(encryption.clone());
+        }
+        self.catalog.check_master_key_exists(body.encryption.as_deref())?;
+        Ok(Some(body))
+    }
+
+    async fn store_attached(
+        &self,
+        (key, object): (&Key, &SourceObject),
+        source: &mut dyn BodySource,
+        started_at: HybridTime,
+    ) -> Result<ReceivedBody, CatalogError> {
+        let (catalog, bucket, class) = (&self.catalog, self.bucket, self.class_for(object));
+        let params = catalog.extent_write_params_for_class(class, bucket, key, started_at)?;
+        let original = self.encryption_for(key, object).await?;
+        let mut stored =
+            catalog.store_body(params, source, original.clone(), SmallBodies::Store).await?;
+        if let (Some(encryption), Some(original)) = (&mut stored.encryption, original) {
+            Box::pin(catalog.follow_rotation(bucket, key, encryption, *original)).await;
+            if !object.parts.is_empty() {
+                encryption.sizes = vec![stored.size];
+            }
+        }
+        let (location, inline, encryption) =
+            (stored.body_location, stored.inline, stored.encryption);
+        Ok(ReceivedBody { location, inline, class, encryption })
+    }
+
+    /// Returns the class of the original, unless this cluster has too few nodes for it.
+    pub(super) fn class_for(&self, object: &SourceObject) -> StorageClass {
+        match self.catalog.code_of(object.class, self.bucket) {
+            Ok(_) => object.class,
+            Err(_) => self.bucket.settings.class,
+        }
+    }
+
+    /// Creates the data key of a replica. A site keeps the encryption of the original. For bucket
+    /// replication, the destination's default takes precedence, and the sender cannot select a key.
+    pub(super) async fn encryption_for(
+        &self,
+        key: &Key,
+        object: &SourceObject,
+    ) -> Result<Option<Box<Encryption>>, CatalogError> {
+        let is_site = matches!(self.sender, ReplicaSender::Site(_));
+        let rule = self.bucket.settings.encryption.as_ref().filter(|_| !is_site);
+        let none = KmsAttributes::default;
+        let (requested, attributes) = match (&object.encryption, rule.map(|rule| &rule.under)) {
+            (SourceEncryption::Customer(_), _) => return Ok(None),
+            (_, Some(DefaultKey::Named(id))) => {
+                let attributes = KmsAttributes { key_id: id.clone(), ..none() };
+                let id = id.as_deref().filter(|id| !is_managed_key_id(id));
+                (NewEncryption::Named(id.and_then(key_name_of_id)), attributes)
+            }
+            (SourceEncryption::Named(name, attributes), None) if is_site => {
+                let name = Some(name.clone()).filter(|name| *name != KeyName::usual());
+                (NewEncryption::Named(name), attributes.clone())
+            }
+            (SourceEncryption::Named(..), None) => (NewEncryption::Named(None), none()),
+            (SourceEncryption::Plain, None) if !self.catalog.registry.encrypts_all() => {
+                return Ok(None);
+            }
+            _ => (NewEncryption::Cluster, none()),
+        };
+        let encryption = match self.catalog.new_encryption(self.bucket, key, &requested).await {
+            // Each site has its own keys. An object must not stay behind for lack of one.
+            Err(CatalogError::Encryption(EncryptionError::NoSuchKey { .. })) if is_site => {
+                let default = NewEncryption::Named(None);
+                let encryption = self.catalog.new_encryption(self.bucket, key, &default).await?;
+                encryption.with_kms_attributes(KmsAttributes { key_id: None, ..attributes })?
+            }
+            encryption => encryption?.with_kms_attributes(attributes)?,
+        };
+        Ok(Some(Box::new(encryption)))
+    }
+}

@@ -1,0 +1,146 @@
+//! The merge of a version's permanent deletion.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::change_recorder::{Effect, ReplicaEffect};
+use crate::error::CatalogError;
+use crate::object_record::RecordUpdate;
+use crate::rows::{ObjectRow, OutboxRow, VersionContents, VersionName, VersionRow, VersionState};
+use crate::versions::{VersionUpdate, version_row};
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_cluster::tables::VersionOrder;
+
+use super::change::ReplicaOutcome;
+use super::merge::{Decision, Incoming};
+use super::receiver::{ReplicaReceiver, Step};
+use super::versioned::{RowUpdate, holds_version, source_after};
+
+/// A version that the object record holds, with the write of that record.
+type HeldVersion = (VersionOrder, VersionContents);
+
+impl ReplicaReceiver<'_> {
+    /// Deletes a version, or prevents it from arriving later.
+    pub(super) async fn merge_deletion(
+        &self,
+        incoming: &Arc<Incoming>,
+    ) -> Result<ReplicaOutcome, CatalogError> {
+        let (key, name) = (&incoming.change.key, incoming.change.name);
+        if incoming.change.is_null {
+            Box::pin(self.raise_floor(incoming)).await?;
+        }
+        let record = self.catalog.read_object_row(self.bucket, key).await?.row;
+        let null = record.as_ref().and_then(VersionState::of).and_then(|state| state.null());
+        // The deleted `null` version had replaced all older ones at the sender.
+        if let Some(older) = null.filter(|null| incoming.change.is_null && *null < name) {
+            let mut replaced = Incoming::clone(incoming);
+            replaced.change.name = older;
+            Box::pin(self.delete_version(&Arc::new(replaced), record)).await?;
+            let record = self.catalog.read_object_row(self.bucket, key).await?.row;
+            return Box::pin(self.delete_version(incoming, record)).await;
+        }
+        Box::pin(self.delete_version(incoming, record)).await
+    }
+
+    /// Records the deletion of a `null` version in the object record, where it also excludes the
+    /// older `null` versions that are still in flight.
+    async fn raise_floor(&self, incoming: &Arc<Incoming>) -> Result<(), CatalogError> {
+        let shared = Arc::clone(incoming);
+        let step = move |current: Option<&ObjectRow>, inline: &Bytes| {
+            let (name, outbox) = (shared.change.name, current.and_then(OutboxRow::outbox));
+            let mut effect = ReplicaEffect::default();
+            match shared.against_deletion(outbox.and_then(|outbox| outbox.deleted.as_deref())) {
+                Decision::Replace(term) if name == VersionName::FIRST => {
+                    effect.deleted = Some(shared.stamps(term));
+                }
+                _ if name != VersionName::FIRST
+                    && outbox.and_then(|outbox| outbox.null_floor) < Some(name) =>
+                {
+                    effect.null_floor = Some(name);
+                }
+                _ => return Ok(Step::Skip(ReplicaOutcome::Ignored)),
+            }
+            let effect = Effect::Replica(Box::new(effect));
+            Ok(Step::Write(RecordUpdate { effect, ..RecordUpdate::unchanged(current, inline) }))
+        };
+        let begun = self.catalog.coordinator.site().now();
+        self.update_record(&incoming.change.key, begun, step).await.map(drop)
+    }
+
+    /// Follows the steps of a local deletion, but writes a tombstone for an unknown version too.
+    async fn delete_version(
+        &self,
+        incoming: &Arc<Incoming>,
+        record: Option<ObjectRow>,
+    ) -> Result<ReplicaOutcome, CatalogError> {
+        let (catalog, bucket) = (&self.catalog, self.bucket);
+        let (key, name) = (&incoming.change.key, incoming.change.name);
+        let held = record.as_ref().filter(|_| holds_version(record.as_ref(), name));
+        let held: Option<HeldVersion> = held.and_then(|row| {
+            let contents = VersionContents::of(row, &VersionState::of(row)?, Bytes::new());
+            Some((row.version.first_order(), contents))
+        });
+        let local = match &held {
+            Some((_, contents)) => Some(contents.clone()),
+            None => catalog.read_version_row(bucket, &version_row(bucket, key, name)).await?,
+        };
+        if let Some(VersionContents { object: Some(object), written, .. }) = &local
+            && let Some(upload) = object.upload
+        {
+            // A retried completion must not recreate the deleted version.
+            Box::pin(catalog.mark_upload_completed(bucket, key, upload, (object, *written)))
+                .await?;
+        }
+        let (shared, is_held) = (Arc::clone(incoming), held.is_some());
+        let step = move |row: Option<&VersionRow>| tombstone(&shared, row, held.as_ref());
+        let begun = catalog.coordinator.site().now();
+        let written = self.update_row_of(incoming, (name, record.as_ref()), begun, step);
+        let outcome = Box::pin(written).await?;
+        Box::pin(catalog.finish_current_deletion(bucket, key)).await?;
+        // A concurrent change of the object record has made the tombstone void.
+        let must_be_gone = is_held && outcome == ReplicaOutcome::Applied;
+        match must_be_gone && Box::pin(catalog.still_exists(bucket, key, name)).await? {
+            true => Err(CatalogError::Overtaken),
+            false => Ok(outcome),
+        }
+    }
+}
+
+fn tombstone(
+    incoming: &Incoming,
+    row: Option<&VersionRow>,
+    held: Option<&HeldVersion>,
+) -> Result<Step<RowUpdate>, CatalogError> {
+    let in_row = row.and_then(|row| row.stored.as_ref());
+    let (source, local) = match (held, row) {
+        (Some((write, _)), Some(row)) if row.source > *write => {
+            return Err(CatalogError::Overtaken);
+        }
+        // The version may have moved to this row, and may have been changed there.
+        (Some((write, held)), Some(row)) if row.source == *write => (*write, in_row.or(Some(held))),
+        (Some((write, held)), _) => (*write, Some(held)),
+        (None, _) => (source_after(row), in_row),
+    };
+    let decision = match local {
+        Some(local) => incoming.against_contents(local)?,
+        None if is_planted(Mutation::UnknownVersionDeletionIgnored) => {
+            Decision::Keep(ReplicaOutcome::Ignored)
+        }
+        None => incoming.against_row(row)?,
+    };
+    let term = match decision {
+        Decision::Replace(term) => term,
+        Decision::Keep(outcome) => return Ok(Step::Skip(outcome)),
+        Decision::Amend(_) => return Ok(Step::Skip(ReplicaOutcome::Ignored)),
+    };
+    let effect = ReplicaEffect {
+        // Another site may have a version that this site has never seen.
+        kind: (local.is_some() || incoming.is_from_site()).then(|| incoming.event_kind()),
+        version: Some(incoming.change.id()),
+        object: local.and_then(|local| local.object.clone()),
+        deleted: Some(incoming.stamps(term)),
+        ..ReplicaEffect::default()
+    };
+    Ok(Step::Write((VersionUpdate { source, stored: None }, effect)))
+}

@@ -1,0 +1,46 @@
+//! Exact replicas: reading the state that another cluster must receive, and applying such a state
+//! idempotently and in any order. `docs/internals/exact-replication.md` describes the design.
+//!
+//! An unversioned key keeps the object or the deletion with the greatest stamp. The versions of a
+//! key form a union, which is ordered by their names.
+//!
+//! # Invariants
+//! 1. Every decision is made inside the Paxos round that writes its result.
+//! 2. A replica of a version is stored in its own row before the object record refers to it.
+//! 3. A received deletion leaves a tombstone even if the object is unknown, and the tombstone stays
+//!    until the other sites have the deletion.
+//! 4. A write that could restore an object starts at the sender's ticket, so the replicas reject it
+//!    once a later tombstone may have been purged.
+//!
+//! # Failure cases
+//! - *The receiver crashes after it stored a version's row.* The sender repeats the change, which
+//!   links the row. Garbage collection counts the row as a reference in the meantime.
+//! - *The current version is deleted while an older replica is linked.* The link rewrites the object
+//!   record, so the deletion searches again for the newest remaining version.
+//! - *A version is deleted while it is linked.* The link is followed by the step that finishes an
+//!   interrupted deletion.
+//! - *A transfer in chunks is interrupted.* The chunks are the parts of an upload, which the next
+//!   attempt finds by its ID.
+
+mod admission;
+mod change;
+mod data;
+mod deletion;
+mod digests;
+mod merge;
+mod outgoing;
+mod receiver;
+mod staging;
+mod unversioned;
+mod versioned;
+
+pub use admission::{ReplicaRights, ReplicaSender};
+
+pub use change::{ReplicaChange, ReplicaError, ReplicaOutcome};
+pub use data::ReplicaData;
+pub use digests::{
+    DigestPage, DigestQuery, DigestScope, INSPECTED_VERSIONS_MAX, Leaves, VersionCoordinate,
+    VersionDigest, VersionStatus,
+};
+pub use outgoing::OutgoingReplica;
+pub use staging::{StagedReplica, is_staging_upload};

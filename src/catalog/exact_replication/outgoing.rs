@@ -1,0 +1,213 @@
+//! Reading of the state that a peer must receive for a pending change.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::encryption::{Encryption, MasterKeyRef};
+use crate::error::CatalogError;
+use crate::objects::{ByteStream, ObjectReader};
+use crate::outbox::DeliveryRequest;
+use crate::row_keys::object_row;
+use crate::rows::{
+    ObjectRow, OutboxRow, Stamps, StoredObject, VersionContents, VersionId, VersionLocation,
+    VersionName, VersionRow, VersionState,
+};
+use crate::service::{Catalog, ReplicationParams};
+use crate::versions::version_row;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::UnixMillis;
+use quorate_base::types::Key;
+use quorate_cluster::tables::ReadDetail;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{EventKind, ReplicationRule, SubscriptionRules};
+
+use super::change::{ReplicaChange, SourceEncryption, SourceObject, SourceState};
+
+/// A change for a peer, with access to its data.
+pub struct OutgoingReplica {
+    /// The state to send.
+    pub change: ReplicaChange,
+    reader: Option<ObjectReader>,
+}
+
+impl OutgoingReplica {
+    /// Streams a range of the data, whose length is [`ReplicaChange::data_length`].
+    pub fn read(&self, range: Range<u64>) -> ByteStream {
+        match &self.reader {
+            Some(reader) => reader.read(range),
+            None => Box::pin(futures_util::stream::empty()),
+        }
+    }
+
+    /// Returns whether the data is the plaintext of an encrypted object.
+    pub fn is_decrypted(&self) -> bool {
+        self.reader.as_ref().is_some_and(|reader| reader.head.encryption.is_some())
+    }
+}
+
+/// The rows of a key that describe one version.
+pub(super) struct VersionRows {
+    pub(super) record: Option<ObjectRow>,
+    /// The version's own row, if it was read.
+    pub(super) row: Option<VersionRow>,
+    /// The version, if it exists.
+    pub(super) found: Option<(VersionName, VersionContents)>,
+}
+
+impl Catalog {
+    /// Reads a version or a delete marker.
+    pub(super) async fn read_version_rows(
+        &self,
+        bucket: &BucketRecord,
+        (key, id): (&Key, VersionId),
+        want: ReadDetail,
+    ) -> Result<VersionRows, CatalogError> {
+        let replication = ReplicationParams::of(bucket);
+        let read = self.read::<ObjectRow>(&object_row(bucket, key), replication, want).await?;
+        let state = read.row.as_ref().and_then(VersionState::of);
+        let name = match (state, id) {
+            (Some(state), _) => state.resolve(id),
+            (None, VersionId::Named(name)) => Some(name),
+            (None, VersionId::Null) => None,
+        };
+        let mut rows = VersionRows { record: read.row, row: None, found: None };
+        let Some(name) = name else { return Ok(rows) };
+        if let (Some(record), Some(state)) = (&rows.record, state)
+            && state.name == name
+            && state.location == VersionLocation::ObjectRecord
+        {
+            rows.found = Some((name, VersionContents::of(record, &state, read.inline)));
+            return Ok(rows);
+        }
+        let row = version_row(bucket, key, name);
+        rows.row = self.read::<VersionRow>(&row, replication, ReadDetail::Record).await?.row;
+        let contents = rows.row.as_ref().and_then(|row| row.stored.clone());
+        let is_valid =
+            |it: &VersionContents| state.is_some_and(|state| state.is_valid_row(name, it));
+        rows.found = contents.filter(is_valid).map(|contents| (name, contents));
+        Ok(rows)
+    }
+
+    /// Returns the current state of the key or version that a change refers to, or `None` if there
+    /// is nothing to send.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond or the object's key cannot be unwrapped.
+    pub async fn read_replica(
+        &self,
+        request: DeliveryRequest<'_>,
+    ) -> Result<Option<OutgoingReplica>, CatalogError> {
+        let DeliveryRequest { bucket, key, subscription, .. } = request;
+        let (kind, version) = (request.change.summary.kind, request.change.summary.version);
+        let id = version.unwrap_or(VersionId::Null);
+        let deletion = |name, stamps| ReplicaChange {
+            key: key.clone(),
+            is_versioned: bucket.is_versioned(),
+            kind,
+            name,
+            is_null: id == VersionId::Null,
+            written: HybridTime::default(),
+            stamps,
+            state: SourceState::Deleted,
+        };
+        let without_data = |change| OutgoingReplica { change, reader: None };
+        if let Some(name) = request.version_row
+            && matches!(kind, EventKind::Delete | EventKind::Expire)
+        {
+            let (row, replication) =
+                (version_row(bucket, key, name), ReplicationParams::of(bucket));
+            let row = self.read::<VersionRow>(&row, replication, ReadDetail::Record).await?.row;
+            let row = row.filter(|row| row.stored.is_none());
+            let change = row.map(|row| deletion(name, deleted_in(&row).unwrap_or_default()));
+            return Ok(change.map(without_data));
+        }
+        let VersionRows { record, found, .. } =
+            self.read_version_rows(bucket, (key, id), ReadDetail::RecordAndBytes).await?;
+        if !bucket.is_versioned() && record.as_ref().is_some_and(|it| it.version_state.is_some()) {
+            return Err(CatalogError::BucketChanging);
+        }
+        let rules = match &subscription.rules {
+            SubscriptionRules::Replication(rules) => Some(rules),
+            _ => None,
+        };
+        // The change of an unversioned key may have been followed by one that the rules exclude.
+        let is_selected = |(_, contents): &(VersionName, VersionContents)| {
+            let tags = contents.object.as_ref().map(|object| &object.settings.tags);
+            rules.zip(tags).filter(|_| version.is_none()).is_none_or(|(rules, tags)| {
+                ReplicationRule::applicable(rules, key.as_str(), tags).is_some()
+            })
+        };
+        let Some((name, contents)) = found.filter(is_selected) else {
+            let may_delete = version.is_none() && (rules.is_none() || kind.is_deletion());
+            let deleted = record.as_ref().and_then(deleted_in).filter(|_| may_delete);
+            return Ok(deleted.map(|stamps| without_data(deletion(VersionName::FIRST, stamps))));
+        };
+        let VersionContents { object, written, inline, .. } = contents;
+        let marker = ReplicaChange {
+            written,
+            state: SourceState::Marker,
+            ..deletion(name, Stamps::default())
+        };
+        match object {
+            Some(mut object) => {
+                let (rules, tags) = (subscription.replication_rules(), &object.settings.tags);
+                let rule = ReplicationRule::applicable(rules, key.as_str(), tags);
+                object.class = rule.and_then(|rule| rule.storage_class).unwrap_or(object.class);
+                Box::pin(self.with_object(bucket, marker, object, inline)).await.map(Some)
+            }
+            None => Ok(Some(without_data(marker))),
+        }
+    }
+
+    /// Completes `change` with an object, and opens the object's data.
+    async fn with_object(
+        &self,
+        bucket: &BucketRecord,
+        mut change: ReplicaChange,
+        object: StoredObject,
+        inline: Bytes,
+    ) -> Result<OutgoingReplica, CatalogError> {
+        let mut head = object.to_record(&change.key, UnixMillis(change.written.millis()));
+        let encryption = source_encryption(head.encryption.as_deref(), bucket);
+        let is_ciphertext = matches!(encryption, SourceEncryption::Customer(_));
+        change.stamps = object.stamps_at(change.written);
+        change.state = SourceState::Object(Box::new(SourceObject {
+            size: head.size,
+            etag: head.etag.clone(),
+            headers: head.headers.clone(),
+            checksums: head.checksums.clone(),
+            parts: head.parts.clone(),
+            lock: head.lock,
+            settings: head.settings.clone(),
+            class: head.class,
+            encryption,
+        }));
+        if is_ciphertext {
+            (head.size, head.encryption) = (change.data_length(), None);
+        }
+        self.open_key(bucket, &change.key, &mut head.encryption, None).await?;
+        let reader = self.reader_of(bucket, head, object.body, inline)?;
+        Ok(OutgoingReplica { change, reader: Some(reader) })
+    }
+}
+
+fn deleted_in(row: &impl OutboxRow) -> Option<Stamps> {
+    row.outbox()?.deleted.as_deref().copied()
+}
+
+fn source_encryption(encryption: Option<&Encryption>, bucket: &BucketRecord) -> SourceEncryption {
+    let Some(encryption) = encryption else { return SourceEncryption::Plain };
+    match &encryption.kept_by {
+        MasterKeyRef::Cluster { .. } => SourceEncryption::Cluster,
+        MasterKeyRef::Named { name, .. } | MasterKeyRef::Outer { name, .. } => {
+            let attributes = encryption.kms_attributes().cloned().unwrap_or_default();
+            SourceEncryption::Named(name.clone(), attributes)
+        }
+        // Only the client has the key with which the data key could be bound to another bucket.
+        MasterKeyRef::Client => {
+            let bound_to = encryption.bound_to.clone().or_else(|| Some(Box::new(bucket.id)));
+            SourceEncryption::Customer(Box::new(Encryption { bound_to, ..encryption.clone() }))
+        }
+    }
+}

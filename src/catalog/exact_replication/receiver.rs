@@ -1,0 +1,202 @@
+//! The entry point for the changes of another cluster, and the Paxos rounds that apply them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::change_stamper::{is_replicated, term_of};
+use crate::error::CatalogError;
+use crate::object_record::RecordUpdate;
+use crate::quota_ledger::QuotaReservation;
+use crate::rows::ObjectRow;
+use crate::service::Catalog;
+use crate::write_context::WriteContext;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::types::Key;
+use quorate_cluster::tables::Level;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{EventKind, StorageAmount};
+
+use super::admission::{ReplicaSender, admit};
+use super::change::{ReplicaChange, ReplicaError, ReplicaOutcome, SourceState};
+use super::data::ReplicaData;
+use super::merge::Incoming;
+
+/// The result of an update function that may decline to write.
+pub(super) enum Step<T> {
+    /// The row is replaced.
+    Write(T),
+    /// The row stays as it is.
+    Skip(ReplicaOutcome),
+}
+
+/// The reason that the latest call of an update function declined to write.
+#[derive(Clone)]
+pub(super) struct SkipReason(Arc<Mutex<ReplicaOutcome>>);
+
+impl SkipReason {
+    pub(super) fn new() -> Self {
+        Self(Arc::new(Mutex::new(ReplicaOutcome::Ignored)))
+    }
+
+    /// Converts a step into the result of an update function.
+    pub(super) fn unless_skipped<T>(&self, step: Step<T>) -> Result<T, CatalogError> {
+        match step {
+            Step::Write(update) => Ok(update),
+            Step::Skip(outcome) => {
+                *self.0.lock() = outcome;
+                Err(CatalogError::Superseded)
+            }
+        }
+    }
+
+    /// Converts the result of the round into an outcome.
+    pub(super) fn outcome_of<T>(
+        &self,
+        result: Result<T, CatalogError>,
+    ) -> Result<ReplicaOutcome, CatalogError> {
+        match result {
+            Ok(_) => Ok(ReplicaOutcome::Applied),
+            Err(CatalogError::Superseded) => Ok(*self.0.lock()),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// The handler of one sender's requests to one bucket.
+pub(crate) struct ReplicaReceiver<'a> {
+    /// The catalog, with the sender as the source of its writes.
+    pub(super) catalog: Catalog,
+    pub(super) bucket: &'a BucketRecord,
+    pub(super) sender: &'a ReplicaSender,
+}
+
+impl Catalog {
+    /// Returns the handler for a request of another cluster.
+    ///
+    /// # Errors
+    /// Returns an error if the bucket is not strong, or if a member runs an older release, whose
+    /// garbage collection would free the data of replicas.
+    pub fn replica_receiver<'a>(
+        &self,
+        bucket: &'a BucketRecord,
+        sender: &'a ReplicaSender,
+    ) -> Result<ReplicaReceiver<'a>, ReplicaError> {
+        if bucket.level != Level::Strong {
+            return Err(ReplicaError::Unready(
+                "exact replicas need the consistency level 'strong'; set it on the destination \
+                 with 'quorate bucket set NAME --level strong'",
+            ));
+        }
+        self.registry.require_outbox_support("exact replicas").map_err(CatalogError::from)?;
+        let requester = self.context.as_ref().and_then(|context| context.requester.clone());
+        let context = WriteContext { requester, ..WriteContext::of(sender.source()) };
+        Ok(ReplicaReceiver { catalog: self.with_context(context), bucket, sender })
+    }
+}
+
+impl ReplicaReceiver<'_> {
+    /// Applies a change. `ticket` is a time of this cluster from before the sender read its state.
+    ///
+    /// # Errors
+    /// Returns an error if the change is rejected or too few replicas respond. The change may then
+    /// have been applied in part, and the sender must repeat it.
+    pub(crate) async fn apply_change(
+        &self,
+        change: ReplicaChange,
+        ticket: HybridTime,
+        data: ReplicaData<'_>,
+    ) -> Result<ReplicaOutcome, ReplicaError> {
+        let now = self.catalog.coordinator.site().now();
+        let begun = if is_planted(Mutation::ReplicaTicketIgnored) { now } else { ticket.min(now) };
+        let mut incoming = self.admitted(change)?;
+        let (key, staged) = (incoming.change.key.clone(), data.staging_upload());
+        let mut reservation = None;
+        if let Some(object) = incoming.change.object() {
+            let bytes = match data {
+                ReplicaData::Withheld => None,
+                ReplicaData::Attached(_) => Some(object.size),
+                // The chunks already count as the parts of an open upload.
+                ReplicaData::Staged(_) => Some(0),
+            };
+            if let Some(amount) = bytes.map(StorageAmount::one) {
+                reservation = Some(self.catalog.reserve_quota(self.bucket, amount).await?);
+            }
+            incoming.body = Box::pin(self.receive_body(&incoming.change, data, now)).await?;
+        }
+        let outcome = self.merge_with_retries(&Arc::new(incoming), begun).await?;
+        if outcome == ReplicaOutcome::Applied {
+            reservation.into_iter().for_each(QuotaReservation::done);
+        }
+        if let Some(upload) = staged {
+            Box::pin(self.discard_staged(&key, upload)).await?;
+        }
+        Ok(outcome)
+    }
+
+    pub(super) fn admitted(&self, mut change: ReplicaChange) -> Result<Incoming, ReplicaError> {
+        let (bucket, now) = (self.bucket, self.catalog.coordinator.site().clock.wall());
+        admit(&mut change, self.sender, bucket, now)?;
+        let overrides = change.kind == EventKind::Existing
+            && matches!(self.sender, ReplicaSender::Bucket(_))
+            && !is_replicated(bucket);
+        Ok(Incoming {
+            change,
+            sender: self.sender.clone(),
+            term: term_of(bucket),
+            lock_rule: bucket.lock,
+            lock_time: self.catalog.time_for_locks()?,
+            now,
+            overrides,
+            body: None,
+        })
+    }
+
+    async fn merge_with_retries(
+        &self,
+        incoming: &Arc<Incoming>,
+        begun: HybridTime,
+    ) -> Result<ReplicaOutcome, CatalogError> {
+        let (catalog, change) = (&self.catalog, &incoming.change);
+        let deadline = catalog.retry_deadline();
+        let _key_guard = catalog.lock_key(self.bucket, &change.key, deadline).await?;
+        loop {
+            let merged = match change.state {
+                _ if !change.is_versioned => {
+                    Box::pin(self.merge_unversioned(incoming, begun)).await
+                }
+                SourceState::Deleted => Box::pin(self.merge_deletion(incoming)).await,
+                _ => Box::pin(self.merge_version(incoming, begun)).await,
+            };
+            match merged {
+                Err(CatalogError::Overtaken)
+                    if catalog.coordinator.site().clock.monotonic() < deadline =>
+                {
+                    catalog.back_off().await;
+                }
+                merged => return merged,
+            }
+        }
+    }
+
+    /// Runs a Paxos round on the object record.
+    pub(super) async fn update_record(
+        &self,
+        key: &Key,
+        begun: HybridTime,
+        step: impl Fn(Option<&ObjectRow>, &Bytes) -> Result<Step<RecordUpdate>, CatalogError>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Result<ReplicaOutcome, CatalogError> {
+        let reason = SkipReason::new();
+        let shared = reason.clone();
+        let update = move |current: Option<&ObjectRow>, inline: &Bytes| {
+            shared.unless_skipped(step(current, inline)?)
+        };
+        let written = self.catalog.update_subscribed_row(self.bucket, key, Arc::new(update), begun);
+        reason.outcome_of(Box::pin(written).await)
+    }
+}

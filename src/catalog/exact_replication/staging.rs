@@ -1,0 +1,223 @@
+//! Resumable transfer of large objects. The chunks of an object are the parts of a *staging upload*,
+//! so quotas, key rotation and garbage collection treat them like any other parts.
+//!
+//! The ID of a staging upload consists of a zero timestamp, a digest of the object's identity, and a
+//! random suffix. The digest lets a later attempt find the upload. The timestamp tells garbage
+//! collection that a version of any age may reference the parts.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+
+use crate::body::BodySource;
+use crate::error::CatalogError;
+use crate::objects::extent_write_params;
+use crate::records::{NewObject, UploadSummary};
+use crate::row_keys::{parse_upload_key, upload_row, uploads_of_key};
+use crate::rows::{UploadKind, UploadRow, UploadState};
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::{decode_format, encode_message};
+use quorate_base::types::{Key, UploadId};
+use quorate_cluster::tables::{ScanEntry, ScanQuery, ScanVisibility, TableId};
+use quorate_registry::routing_of;
+
+use super::change::{ReplicaChange, ReplicaError};
+use super::data::ReceivedBody;
+use super::receiver::ReplicaReceiver;
+
+/// The number of bytes at the start of an upload ID that hold its timestamp.
+const TIME_BYTES: usize = 6;
+
+/// The number of bytes at the start of a staging upload's ID that are not random.
+const PREFIX_BYTES: usize = 13;
+
+/// The maximum number of chunks of one object.
+const CHUNKS_MAX: u16 = 10_000;
+
+/// The age at which another transfer of the same key aborts a staging upload.
+const ABANDONED_AFTER: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// The number of rows requested per scan.
+const PAGE_ROWS: usize = 256;
+
+/// The progress of a transfer in chunks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StagedReplica {
+    /// The staging upload.
+    pub upload: UploadId,
+    /// The numbers of the chunks that are already stored.
+    pub chunks: Vec<u16>,
+}
+
+/// Returns whether an upload holds the chunks of a replica. Clients may list and abort such an
+/// upload, but must not add parts to it or complete it.
+pub fn is_staging_upload(upload: UploadId) -> bool {
+    upload.as_bytes().starts_with(&[0; TIME_BYTES])
+}
+
+/// Returns the start of the IDs of all uploads that stage the data of `change` in equal chunks.
+fn id_prefix(change: &ReplicaChange, chunk_bytes: u64) -> Result<Vec<u8>, CatalogError> {
+    let identity = digest(&SHA256, &encode_message(&(change.data_identity(), chunk_bytes))?);
+    Ok([&[0; TIME_BYTES], &identity.as_ref()[..PREFIX_BYTES - TIME_BYTES]].concat())
+}
+
+impl ReplicaReceiver<'_> {
+    /// Finds or creates the staging upload for an object.
+    ///
+    /// # Errors
+    /// Returns an error if the change is rejected or too few replicas respond.
+    pub(crate) async fn stage(
+        &self,
+        change: ReplicaChange,
+        chunk_bytes: u64,
+    ) -> Result<StagedReplica, ReplicaError> {
+        let change = self.admitted(change)?.change;
+        let object = change.object().ok_or(ReplicaError::Invalid("a deletion has no data"))?;
+        let (key, uploads) = (&change.key, self.catalog.uploads());
+        let prefix = id_prefix(&change, chunk_bytes)?;
+        if let Some(upload) = Box::pin(self.find_staged(key, &prefix)).await? {
+            let parts = uploads.scan_parts(self.bucket, key, upload, 0, CHUNKS_MAX.into()).await?;
+            let chunks = parts.iter().map(|part| part.summary.number).collect();
+            return Ok(StagedReplica { upload, chunks });
+        }
+        let context = self.catalog.coordinator.site();
+        let mut id = context.entropy.next_id();
+        id[..PREFIX_BYTES].copy_from_slice(&prefix);
+        let upload = UploadId::from_bytes(id);
+        let (class, encryption) = (Some(self.class_for(object)), self.encryption_for(key, object));
+        let object = NewObject { class, encryption: encryption.await?, ..NewObject::default() };
+        let (initiated, state) = (context.clock.wall(), UploadState::Open);
+        let (row, kind) =
+            (upload_row(self.bucket, key, upload), UploadKind::Upload { initiated, object, state });
+        Box::pin(uploads.write_upload(self.bucket, &row, kind, context.now())).await?;
+        Ok(StagedReplica { upload, chunks: Vec::new() })
+    }
+
+    /// Returns the open upload whose ID starts with `wanted`, and aborts abandoned staging uploads.
+    async fn find_staged(
+        &self,
+        key: &Key,
+        wanted: &[u8],
+    ) -> Result<Option<UploadId>, ReplicaError> {
+        let [uploads, _] = uploads_of_key(key.as_bytes());
+        let prefix: Bytes = [&uploads[..], &[0; TIME_BYTES]].concat().into();
+        let now = self.catalog.coordinator.site().time_of_day();
+        let mut from = Some(prefix.clone());
+        while let Some(start) = from {
+            let query = ScanQuery {
+                table: TableId::Uploads,
+                slices: vec![routing_of(self.bucket, key)],
+                prefix: prefix.clone(),
+                delimiter: None,
+                from: start,
+                max: PAGE_ROWS,
+                n: usize::from(self.bucket.n),
+                level: self.bucket.level,
+                shown: ScanVisibility::Ordinary,
+            };
+            let page = self.catalog.coordinator.scan(&query).await.map_err(CatalogError::from)?;
+            for entry in page.entries {
+                let Some(UploadSummary { upload, initiated, .. }) = open_upload(&entry)? else {
+                    continue;
+                };
+                if upload.as_bytes().starts_with(wanted) {
+                    return Ok(Some(upload));
+                }
+                if Duration::from_millis(now.0.saturating_sub(initiated.0)) > ABANDONED_AFTER {
+                    self.discard_staged(key, upload).await?;
+                }
+            }
+            from = page.next;
+        }
+        Ok(None)
+    }
+
+    fn check_staging(&self, key: &Key, upload: UploadId) -> Result<(), ReplicaError> {
+        self.sender.check_key(key)?;
+        match is_staging_upload(upload) {
+            true => Ok(()),
+            false => Err(ReplicaError::Invalid("its upload belongs to a client")),
+        }
+    }
+
+    /// Stores one chunk.
+    ///
+    /// # Errors
+    /// Returns the errors of storing a part.
+    pub(crate) async fn put_chunk(
+        &self,
+        key: &Key,
+        (upload, number): (UploadId, u16),
+        body: &mut dyn BodySource,
+    ) -> Result<(), ReplicaError> {
+        self.check_staging(key, upload)?;
+        if !(1..=CHUNKS_MAX).contains(&number) {
+            return Err(ReplicaError::Invalid("it has too many chunks"));
+        }
+        self.catalog.uploads().put_part(self.bucket, key, upload, number, body).await?;
+        Ok(())
+    }
+
+    /// Aborts a staging upload. Garbage collection retains the chunks that a replica references.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond.
+    pub(crate) async fn discard_staged(
+        &self,
+        key: &Key,
+        upload: UploadId,
+    ) -> Result<(), ReplicaError> {
+        self.check_staging(key, upload)?;
+        match Box::pin(self.catalog.uploads().abort(self.bucket, key, upload)).await {
+            Ok(_) | Err(CatalogError::NoSuchUpload) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Builds a body from the chunks of a staging upload, without copying data.
+    pub(super) async fn assemble_chunks(
+        &self,
+        change: &ReplicaChange,
+        upload: UploadId,
+        started_at: HybridTime,
+    ) -> Result<ReceivedBody, ReplicaError> {
+        let (catalog, bucket, key) = (&self.catalog, self.bucket, &change.key);
+        self.check_staging(key, upload)?;
+        let parts = catalog.uploads().scan_parts(bucket, key, upload, 0, CHUNKS_MAX.into()).await?;
+        let sizes: Vec<u64> = parts.iter().map(|part| part.summary.size).collect();
+        let prefix = id_prefix(change, sizes.first().copied().unwrap_or_default())?;
+        let is_complete = upload.as_bytes().starts_with(&prefix)
+            && parts.iter().zip(1..).all(|(part, number)| part.summary.number == number)
+            && sizes.iter().sum::<u64>() == change.data_length();
+        if !is_complete {
+            // The sender starts again with a new upload.
+            self.discard_staged(key, upload).await?;
+            return Err(CatalogError::NoSuchUpload.into());
+        }
+        let mut extents = Vec::new();
+        for part in &parts {
+            extents.extend(catalog.extents_of(bucket, &part.body).await?);
+        }
+        let params = extent_write_params(bucket, key, started_at);
+        let location = Box::pin(catalog.body_location(params, extents)).await?;
+        // The upload is read last. If it is still open, its parts outlive the write that follows by
+        // at least the read grace period.
+        let NewObject { class, encryption, .. } =
+            catalog.uploads().get(bucket, key, upload).await?.object;
+        let encryption = encryption.map(|encryption| {
+            let mut stored = encryption.with_salts(parts.iter().filter_map(|it| it.salt).collect());
+            stored.sizes = sizes;
+            Box::new(stored)
+        });
+        let class = class.unwrap_or_default();
+        Ok(ReceivedBody { location, inline: Bytes::new(), class, encryption })
+    }
+}
+
+fn open_upload(entry: &ScanEntry) -> Result<Option<UploadSummary>, CatalogError> {
+    let ScanEntry::Row { sort, record } = entry else { return Ok(None) };
+    let row = decode_format::<UploadRow>(record)?;
+    Ok(parse_upload_key(sort).and_then(|(key, upload)| row.summary(&key, upload)))
+}

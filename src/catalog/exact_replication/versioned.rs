@@ -1,0 +1,281 @@
+//! The merge of a version or a delete marker. The replica is stored in its own row, and then linked
+//! by a round on the object record.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::change_recorder::{Effect, ReplicaEffect};
+use crate::error::CatalogError;
+use crate::object_record::RecordUpdate;
+use crate::row_keys::object_row;
+use crate::rows::{
+    ObjectRow, OutboxRow, VersionContents, VersionLocation, VersionName, VersionRow, VersionState,
+    without_data,
+};
+use crate::service::{ReplicationParams, RowRead};
+use crate::versions::{OutgoingVersion, VersionUpdate, version_row};
+use quorate_base::causality::HybridTime;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::probe;
+use quorate_cluster::tables::{NewRow, ReadDetail, RowToChange, Version, VersionOrder, era_of};
+
+use super::change::ReplicaOutcome;
+use super::merge::{Decision, Incoming};
+use super::receiver::{ReplicaReceiver, SkipReason, Step};
+use super::unversioned::merge_in_record;
+
+/// Returns the source of a row that was not copied from the object record. It sorts before every
+/// write, and differs from the source of a row that only restates absence.
+fn received_source() -> VersionOrder {
+    let mut version = Version::unminted();
+    version.dot.counter = 1;
+    version.order()
+}
+
+/// Returns whether an object record holds the data of the version `name`.
+pub(super) fn holds_version(record: Option<&ObjectRow>, name: VersionName) -> bool {
+    let state = record.and_then(VersionState::of);
+    state.is_some_and(|it| it.name == name && it.location == VersionLocation::ObjectRecord)
+}
+
+/// An update of a version's row, with its meaning for subscribers.
+pub(super) type RowUpdate = (VersionUpdate, ReplicaEffect);
+
+impl ReplicaReceiver<'_> {
+    /// Merges a version or a delete marker.
+    pub(super) async fn merge_version(
+        &self,
+        incoming: &Arc<Incoming>,
+        begun: HybridTime,
+    ) -> Result<ReplicaOutcome, CatalogError> {
+        let (key, name) = (&incoming.change.key, incoming.change.name);
+        let record = self.catalog.read_object_row(self.bucket, key).await?.row;
+        let shared = Arc::clone(incoming);
+        if holds_version(record.as_ref(), name) {
+            let step = move |current: Option<&ObjectRow>, inline: &Bytes| {
+                if !holds_version(current, name) {
+                    return Err(CatalogError::Overtaken);
+                }
+                merge_in_record(&shared, current, inline)
+            };
+            return self.update_record(key, begun, step).await;
+        }
+        if incoming.is_superseded_null(record.as_ref()) {
+            return Box::pin(self.discard_null(incoming)).await.map(|()| ReplicaOutcome::Ignored);
+        }
+        check_null_replacement(incoming, record.as_ref())?;
+        // The sender has the version, so the version cannot enter the object record anymore.
+        let step = move |row: Option<&VersionRow>| merge_in_row(&shared, row);
+        let stored = self.update_row_of(incoming, (name, record.as_ref()), begun, step);
+        let outcome = Box::pin(stored).await?;
+        if outcome == ReplicaOutcome::NeedsData {
+            return Ok(outcome);
+        }
+        probe::crash_point("replica stored, not linked");
+        // An earlier attempt may have stopped at any step, so a duplicate repeats all of them.
+        Box::pin(self.link(incoming)).await?;
+        Box::pin(self.catalog.finish_current_deletion(self.bucket, key)).await?;
+        Ok(outcome)
+    }
+
+    /// Runs a Paxos round on the row of the version `name`. `record` is the key's object record.
+    pub(super) async fn update_row_of(
+        &self,
+        incoming: &Incoming,
+        (name, record): (VersionName, Option<&ObjectRow>),
+        begun: HybridTime,
+        step: impl Fn(Option<&VersionRow>) -> Result<Step<RowUpdate>, CatalogError>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Result<ReplicaOutcome, CatalogError> {
+        let (bucket, key) = (self.bucket, &incoming.change.key);
+        let latest = record.and_then(OutboxRow::outbox).map_or(0, |outbox| outbox.sequencer);
+        let floor = self.catalog.coordinator.site().now().max(HybridTime(latest.saturating_add(1)));
+        let recorder = self.catalog.change_recorder(bucket, key, floor);
+        let (blank, reason) = (VersionRow::blank(bucket), SkipReason::new());
+        let subject = RowToChange {
+            row: &version_row(bucket, key, name),
+            n: usize::from(bucket.n),
+            era: era_of(bucket.epoch),
+            begun,
+            tombstone: blank.clone(),
+            keeps_base: true,
+        };
+        let (shared, counter) = (reason.clone(), Arc::clone(&recorder));
+        let update = move |current: Option<&VersionRow>, _: &Bytes| {
+            let (VersionUpdate { source, stored }, effect) =
+                shared.unless_skipped(step(current)?)?;
+            let mut record = VersionRow { source, stored, ..blank.clone() };
+            record.outbox = recorder.for_received_version((current, &record), &effect)?.stored();
+            Ok(NewRow { record, inline: Bytes::new() })
+        };
+        let outcome = reason.outcome_of(self.catalog.update_row(subject, update).await)?;
+        if outcome == ReplicaOutcome::Applied {
+            counter.count_dropped();
+        }
+        Ok(outcome)
+    }
+
+    /// Makes the object record account for the row of the incoming version. The round changes the
+    /// record's write even if the version is not the newest, which overtakes a concurrent search for
+    /// the newest remaining version.
+    async fn link(&self, incoming: &Incoming) -> Result<(), CatalogError> {
+        let (catalog, bucket) = (&self.catalog, self.bucket);
+        let (key, name) = (&incoming.change.key, incoming.change.name);
+        let (row, replication) = (object_row(bucket, key), ReplicationParams::of(bucket));
+        let begun = catalog.coordinator.site().now();
+        let RowRead { row: record, inline, .. } =
+            catalog.read::<ObjectRow>(&row, replication, ReadDetail::RecordAndBytes).await?;
+        if incoming.is_superseded_null(record.as_ref()) {
+            return self.discard_null(incoming).await;
+        }
+        check_null_replacement(incoming, record.as_ref())?;
+        let contents = catalog.read_version_row(bucket, &version_row(bucket, key, name)).await?;
+        let Some(contents) = contents.filter(|it| it.is_null == incoming.change.is_null) else {
+            return Ok(());
+        };
+        let before = record.as_ref().and_then(VersionState::of);
+        let update = match (&record, before) {
+            (Some(_), Some(before))
+                if before.name > name && is_planted(Mutation::OlderReplicaNotLinked) =>
+            {
+                return Ok(());
+            }
+            (Some(_), Some(before)) if before.name > name => {
+                let null = if contents.is_null { Some(name) } else { before.noncurrent_null };
+                Link::Below(VersionState { noncurrent_null: null, has_others: true, ..before })
+            }
+            (Some(record), Some(version_state))
+                if version_state.location == VersionLocation::ObjectRecord
+                    && !(contents.is_null && version_state.is_null) =>
+            {
+                let outgoing = OutgoingVersion { record, version_state: &version_state, inline };
+                let retained = catalog.store_version_row(bucket, key, outgoing, begun).await?;
+                Link::Current(current_state(name, &contents, before, retained))
+            }
+            _ => Link::Current(current_state(name, &contents, before, None)),
+        };
+        // A change of the metadata has its event in the version's row, unless it brought the data.
+        let is_new = incoming.body.is_some() || !incoming.change.kind.is_metadata_change();
+        let effect = ReplicaEffect {
+            kind: is_new.then(|| incoming.event_kind()),
+            version: Some(incoming.change.id()),
+            object: contents.object.clone(),
+            ..ReplicaEffect::default()
+        };
+        let expected = record.map(|record| record.version.first_order());
+        let step = move |current: Option<&ObjectRow>, inline: &Bytes| {
+            if current.map(|row| row.version.first_order()) != expected {
+                return Err(CatalogError::Overtaken);
+            }
+            let effect = Effect::Replica(Box::new(effect.clone()));
+            Ok(Step::Write(RecordUpdate { effect, ..update.of(current, inline, &contents) }))
+        };
+        self.update_record(key, begun, step).await.map(drop)
+    }
+
+    /// Deletes the row of a superseded `null` version, which an earlier attempt may have stored.
+    async fn discard_null(&self, incoming: &Incoming) -> Result<(), CatalogError> {
+        let update = |row: Option<&VersionRow>| {
+            let row = row.filter(|row| row.stored.as_ref().is_some_and(|it| it.is_null));
+            let source = row.ok_or(CatalogError::Superseded)?.source;
+            Ok(VersionUpdate { source, stored: None })
+        };
+        let row = version_row(self.bucket, &incoming.change.key, incoming.change.name);
+        let begun = self.catalog.coordinator.site().now();
+        match self.catalog.update_version_row(self.bucket, &row, begun, update).await {
+            Err(CatalogError::Superseded) => Ok(()),
+            result => result,
+        }
+    }
+}
+
+/// The new versioning state of a key that has received a version.
+enum Link {
+    /// The received version becomes current.
+    Current(VersionState),
+    /// The current version stays.
+    Below(VersionState),
+}
+
+impl Link {
+    fn of(
+        &self,
+        current: Option<&ObjectRow>,
+        inline: &Bytes,
+        received: &VersionContents,
+    ) -> RecordUpdate {
+        match *self {
+            Self::Current(state) => RecordUpdate {
+                object: received.object.as_ref().map(without_data),
+                written: Some(received.written),
+                version_state: Some(state),
+                ..RecordUpdate::default()
+            },
+            Self::Below(state) => RecordUpdate {
+                version_state: Some(state),
+                ..RecordUpdate::unchanged(current, inline)
+            },
+        }
+    }
+}
+
+fn current_state(
+    name: VersionName,
+    contents: &VersionContents,
+    before: Option<VersionState>,
+    retained: Option<VersionName>,
+) -> VersionState {
+    VersionState {
+        name,
+        is_null: contents.is_null,
+        location: VersionLocation::OwnRow,
+        noncurrent_null: before.and_then(|before| before.null()).filter(|_| !contents.is_null),
+        replaced: retained,
+        has_others: true,
+    }
+}
+
+/// Prevents bucket replication from replacing a `null` version that may be locked. The lock is in
+/// another row, so no single round could check it.
+fn check_null_replacement(
+    incoming: &Incoming,
+    record: Option<&ObjectRow>,
+) -> Result<(), CatalogError> {
+    let null = record.and_then(VersionState::of).and_then(|state| state.null());
+    let replaces = incoming.change.is_null && null.is_some_and(|it| it != incoming.change.name);
+    match replaces && incoming.lock_rule.is_some() && !incoming.is_from_site() {
+        true => Err(CatalogError::Locked),
+        false => Ok(()),
+    }
+}
+
+fn merge_in_row(
+    incoming: &Incoming,
+    row: Option<&VersionRow>,
+) -> Result<Step<RowUpdate>, CatalogError> {
+    let mut effect =
+        ReplicaEffect { version: Some(incoming.change.id()), ..ReplicaEffect::default() };
+    let stored = match incoming.against_row(row)? {
+        Decision::Keep(outcome) => return Ok(Step::Skip(outcome)),
+        Decision::Amend(object) => {
+            effect.changes_metadata = true;
+            let local = row.and_then(|row| row.stored.clone()).ok_or(CatalogError::Overtaken)?;
+            VersionContents { object: Some(*object), ..local }
+        }
+        Decision::Replace(term) => match incoming.contents(term) {
+            Some(contents) => contents,
+            None => return Ok(Step::Skip(ReplicaOutcome::NeedsData)),
+        },
+    };
+    let update = VersionUpdate { source: source_after(row), stored: Some(stored) };
+    Ok(Step::Write((update, effect)))
+}
+
+/// Returns the source of a row that a received change replaces. Keeping the source of a copied row
+/// makes the replicas reject a delayed copy of the same write.
+pub(super) fn source_after(row: Option<&VersionRow>) -> VersionOrder {
+    row.map_or_else(received_source, |row| row.source.max(received_source()))
+}

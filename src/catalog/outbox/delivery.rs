@@ -1,0 +1,65 @@
+//! The interface through which the dispatcher reaches targets.
+
+use async_trait::async_trait;
+
+use crate::outbox_state::OverflowPolicy;
+use crate::rows::PendingChange;
+use crate::version_name::VersionName;
+use quorate_base::types::Key;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::Subscription;
+
+/// One change to deliver to one subscription.
+#[derive(Clone, Copy, Debug)]
+pub struct DeliveryRequest<'a> {
+    /// The current record of the bucket.
+    pub bucket: &'a BucketRecord,
+    /// The subscription.
+    pub subscription: &'a Subscription,
+    /// The object key.
+    pub key: &'a Key,
+    /// The change. A subscription that replicates objects receives only some of the unversioned
+    /// changes of a key, so it must send the key's current state, whatever the kind of the change.
+    pub change: &'a PendingChange,
+    /// The version in whose own row the change is recorded, if it is not in the object record.
+    pub version_row: Option<VersionName>,
+}
+
+/// The reason that a change was not delivered. The text is shown to operators, and must not contain
+/// a secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DeliveryError {
+    /// The change stays pending and is retried.
+    #[error("{0}")]
+    Retry(String),
+    /// The target can never accept this change. The change is discarded, and the object gets the
+    /// replication status `FAILED`.
+    #[error("{0}")]
+    Permanent(String),
+}
+
+/// The limit on the pending events of a target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BacklogLimit {
+    /// The number of pending events in the whole cluster at which `policy` applies.
+    pub pending_max: u64,
+    /// The treatment of further writes.
+    pub policy: OverflowPolicy,
+}
+
+/// A component that delivers changes to targets.
+#[async_trait]
+pub trait Delivery: Send + Sync + 'static {
+    /// Delivers one change, and returns once the target has stored it durably. The call must end
+    /// within a bounded time if the target stops making progress. It may be cancelled, and it may be
+    /// repeated for the same change.
+    ///
+    /// # Errors
+    /// Returns an error if the target has not acknowledged the change.
+    async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError>;
+
+    /// Returns the limit on the pending events of a notification target.
+    fn backlog_limit(&self, _target: &str) -> Option<BacklogLimit> {
+        None
+    }
+}

@@ -1,0 +1,323 @@
+//! Delivery of the pending changes of one key to one subscription.
+
+use std::sync::Arc;
+
+use crate::error::CatalogError;
+use crate::outbox_index::{IndexEntry, LaneId, entries_of, outbox_in};
+use crate::outbox_rows::{overflow_prefix, overflow_row, overflow_sequencer};
+use crate::row_keys::object_row_of;
+use crate::rows::{
+    Entry, Failure, ObjectRow, Outbox, OutboxRow, PendingChange, VersionRow, parse_version_key,
+};
+use crate::service::{Catalog, ReplicationParams};
+use crate::version_name::VersionName;
+use quorate_base::codec::decode_format;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{log, probe};
+use quorate_base::types::Key;
+use quorate_blob::ObjectName;
+use quorate_cluster::tables::{
+    ReadDetail, ReplicationError, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
+};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::Purpose;
+use quorate_store::{Batch, Family};
+
+use super::delivery::{Delivery, DeliveryError, DeliveryRequest};
+use super::metrics::{DELIVERIES, DELIVERY_LAG};
+
+/// The number of overflow rows that are read at once.
+const OVERFLOW_PAGE_ROWS: usize = 8;
+/// The number of delivered entries at which an object record is acknowledged without delay.
+const UNACKNOWLEDGED_MAX: usize = 6;
+
+/// The reason that a key still has pending changes.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DrainError {
+    /// The target did not acknowledge a change.
+    #[error("{0}")]
+    Target(String),
+    /// The outbox could not be read or changed.
+    #[error("cannot access the outbox: {0}")]
+    Catalog(#[from] CatalogError),
+}
+
+/// Returns the name of the object to which an object record, version row or overflow row belongs.
+pub(super) fn object_of(row: &RowKey) -> Option<ObjectName> {
+    let sort = match row.table {
+        TableId::Versions => parse_version_key(&row.sort)?.0,
+        _ => row.sort.clone(),
+    };
+    Some(ObjectName { routing: row.routing.clone(), sort })
+}
+
+/// The delivery of one key's pending changes.
+pub(super) struct KeyDrain {
+    pub(super) catalog: Catalog,
+    pub(super) delivery: Arc<dyn Delivery>,
+    pub(super) lane: LaneId,
+    pub(super) bucket: Arc<BucketRecord>,
+    pub(super) object: ObjectName,
+    pub(super) key: Key,
+    /// The sequencer up to which the object record and its overflow rows have been delivered.
+    pub(super) delivered: u64,
+    /// Whether the object record still lists delivered changes.
+    pub(super) needs_acknowledgement: bool,
+    /// The latest sequencer of the row that triggered this drain.
+    pub(super) observed: u64,
+    /// Whether the target acknowledged any change.
+    pub(super) made_progress: bool,
+}
+
+impl KeyDrain {
+    /// Delivers the changes in the object record, and then those in `row` if it is another row.
+    pub(super) async fn run(&mut self, row: &RowKey) -> Result<(), DrainError> {
+        let record = object_row_of(&self.object);
+        let outbox = self.read_outbox::<ObjectRow>(&record).await?;
+        self.observed = outbox.sequencer;
+        self.drain_record(&record, &outbox).await?;
+        if row.table != TableId::Versions {
+            return Ok(());
+        }
+        match overflow_sequencer(&row.sort) {
+            // The object record listed these changes until they were acknowledged, so a row that it
+            // no longer refers to has been delivered.
+            Some(sequencer) if sequencer <= outbox.sequencer || outbox.sequencer == 0 => {
+                self.observed = u64::MAX;
+                Ok(self.acknowledge::<VersionRow>(row, sequencer, Vec::new()).await?)
+            }
+            Some(_) => Ok(()),
+            None => self.drain_version(row).await,
+        }
+    }
+
+    async fn read_outbox<R: OutboxRow>(&self, row: &RowKey) -> Result<Outbox, CatalogError> {
+        let replication = ReplicationParams::of(&self.bucket);
+        if is_planted(Mutation::DeliverUndecided) {
+            let local = self.catalog.coordinator.own_copy(row, replication.n).await;
+            let outbox = local.and_then(|it| outbox_in(row.table, &it.record?));
+            return Ok(outbox.map(|outbox| *outbox).unwrap_or_default());
+        }
+        let read = self.catalog.read::<R>(row, replication, ReadDetail::Record).await?;
+        Ok(read.row.as_ref().and_then(R::outbox).cloned().unwrap_or_default())
+    }
+
+    async fn drain_record(&mut self, record: &RowKey, outbox: &Outbox) -> Result<(), DrainError> {
+        let pending: Vec<&Entry> = outbox.pending(self.lane.subscription).collect();
+        let mut failures = Vec::new();
+        let result = self.deliver_entries(&pending, &mut failures).await;
+        let done = pending.iter().filter(|entry| entry.sequencer <= self.delivered).count();
+        // Otherwise the lane acknowledges later, when the key has been quiet for a moment.
+        let is_urgent = done >= UNACKNOWLEDGED_MAX || !failures.is_empty();
+        self.needs_acknowledgement = done > 0;
+        if is_urgent {
+            self.acknowledge::<ObjectRow>(record, self.delivered, failures).await?;
+            self.needs_acknowledgement = false;
+        }
+        result
+    }
+
+    /// Delivers the entries of the object record in order, and stops at the first error.
+    async fn deliver_entries(
+        &mut self,
+        entries: &[&Entry],
+        failures: &mut Vec<Failure>,
+    ) -> Result<(), DrainError> {
+        let is_unversioned =
+            |entry: &&Entry| entry.summary.as_ref().is_some_and(|it| it.version.is_none());
+        let sends_state = self.bucket.settings.subscriptions.get(self.lane.subscription);
+        let sends_state = sends_state.is_some_and(|it| it.purpose() != Purpose::Notification);
+        for (index, entry) in entries.iter().enumerate() {
+            let is_superseded = sends_state
+                && is_unversioned(entry)
+                && entries.get(index + 1).is_some_and(is_unversioned);
+            if entry.sequencer <= self.delivered || is_superseded {
+                continue;
+            }
+            match entry.change() {
+                Some(change) => failures.extend(self.deliver(&change, None).await?),
+                None => Box::pin(self.drain_overflow(entry.sequencer, failures)).await?,
+            }
+            self.delivered = entry.sequencer;
+        }
+        Ok(())
+    }
+
+    /// Delivers and acknowledges the overflow rows up to the sequencer `through`. They were all
+    /// durable before the marker was decided, so the scan cannot miss one.
+    async fn drain_overflow(
+        &mut self,
+        through: u64,
+        failures: &mut Vec<Failure>,
+    ) -> Result<(), DrainError> {
+        probe::sometimes("the dispatcher reads overflow rows");
+        let ReplicationParams { n, level } = ReplicationParams::of(&self.bucket);
+        let prefix = overflow_prefix(&self.object.sort);
+        let mut from = Some(prefix.clone());
+        while let Some(start) = from {
+            let query = ScanQuery {
+                table: TableId::Versions,
+                slices: vec![self.object.routing.clone()],
+                prefix: prefix.clone(),
+                delimiter: None,
+                from: start,
+                max: OVERFLOW_PAGE_ROWS,
+                n,
+                level,
+                shown: ScanVisibility::All,
+            };
+            let page = self.catalog.coordinator.scan(&query).await.map_err(CatalogError::from)?;
+            for entry in page.entries {
+                let ScanEntry::Row { sort, record } = entry else { continue };
+                let Some(last) = overflow_sequencer(&sort).filter(|last| *last <= through) else {
+                    return Ok(());
+                };
+                let row = decode_format::<VersionRow>(&record).map_err(CatalogError::from)?;
+                self.drain_overflow_row(last, &row.outbox.unwrap_or_default(), failures).await?;
+            }
+            from = page.next;
+        }
+        Ok(())
+    }
+
+    async fn drain_overflow_row(
+        &mut self,
+        last: u64,
+        outbox: &Outbox,
+        failures: &mut Vec<Failure>,
+    ) -> Result<(), DrainError> {
+        let changes: Vec<_> =
+            outbox.pending(self.lane.subscription).filter_map(Entry::change).collect();
+        for change in &changes {
+            if change.sequencer > self.delivered {
+                let failure = self.deliver(change, None).await?;
+                // The object record remembers only the latest failures anyway.
+                failures.drain(..failures.len().saturating_sub(UNACKNOWLEDGED_MAX));
+                failures.extend(failure);
+                self.delivered = change.sequencer;
+            }
+        }
+        if !changes.is_empty() {
+            self.acknowledge::<VersionRow>(&overflow_row(&self.object, last), last, Vec::new())
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Delivers the changes in the row of a version.
+    async fn drain_version(&mut self, row: &RowKey) -> Result<(), DrainError> {
+        let outbox = self.read_outbox::<VersionRow>(row).await?;
+        self.observed = outbox.sequencer;
+        let changes: Vec<_> =
+            outbox.pending(self.lane.subscription).filter_map(Entry::change).collect();
+        for change in changes {
+            if !change.summary.kind.is_deletion() || self.is_deleted(row).await? {
+                self.deliver(&change, parse_version_key(&row.sort).map(|(_, name)| name)).await?;
+            }
+            self.acknowledge::<VersionRow>(row, change.sequencer, Vec::new()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the deletion in a version's row took effect. A concurrent change of the
+    /// current version, such as a legal hold, makes the deletion void.
+    async fn is_deleted(&self, row: &RowKey) -> Result<bool, CatalogError> {
+        let Some((_, name)) = parse_version_key(&row.sort) else { return Ok(false) };
+        if is_planted(Mutation::DeliverVoidDeletion) {
+            return Ok(true);
+        }
+        Box::pin(self.catalog.finish_current_deletion(&self.bucket, &self.key)).await?;
+        Ok(!Box::pin(self.catalog.still_exists(&self.bucket, &self.key, name)).await?)
+    }
+
+    /// Delivers one change, unless its subscription has been removed. Returns a failure if the
+    /// target rejected the change permanently.
+    async fn deliver(
+        &mut self,
+        change: &PendingChange,
+        version_row: Option<VersionName>,
+    ) -> Result<Option<Failure>, DrainError> {
+        let current = self.catalog.registry.bucket_by_id(self.lane.bucket);
+        self.bucket = current.ok_or(CatalogError::NoSuchBucket)?;
+        let Some(subscription) = self.bucket.settings.subscriptions.get(self.lane.subscription)
+        else {
+            return Ok(None);
+        };
+        let (bucket, key) = (&*self.bucket, &self.key);
+        let request = DeliveryRequest { bucket, subscription, key, change, version_row };
+        let result = self.delivery.deliver(request).await;
+        let (target, purpose) = (subscription.target.as_str(), subscription.purpose().name());
+        let count = |result| DELIVERIES.with_label_values(&[target, purpose, result]).inc();
+        self.made_progress |= !matches!(result, Err(DeliveryError::Retry(_)));
+        match result {
+            Ok(()) => {
+                count("delivered");
+                let now = self.catalog.coordinator.site().clock.wall();
+                let lag = std::time::Duration::from_millis(now.0.saturating_sub(change.time.0));
+                DELIVERY_LAG.with_label_values(&[target, purpose]).observe(lag.as_secs_f64());
+                probe::crash_point("change delivered, not acknowledged");
+                Ok(None)
+            }
+            Err(DeliveryError::Retry(_)) if is_planted(Mutation::AcknowledgeUndelivered) => {
+                Ok(None)
+            }
+            Err(DeliveryError::Retry(reason)) => {
+                count("retry");
+                Err(DrainError::Target(reason))
+            }
+            Err(DeliveryError::Permanent(reason)) => {
+                count("failed");
+                let (bucket, key) = (&bucket.name, key.as_str());
+                log::warn!(%bucket, key, target, reason, "target permanently rejected a change");
+                Ok(Some(Failure { subscription: subscription.id, version: change.summary.version }))
+            }
+        }
+    }
+
+    async fn acknowledge<R: OutboxRow>(
+        &self,
+        row: &RowKey,
+        through: u64,
+        failures: Vec<Failure>,
+    ) -> Result<(), CatalogError> {
+        Box::pin(self.catalog.acknowledge::<R>(self.lane, row, through, failures)).await
+    }
+}
+
+impl Catalog {
+    /// Removes a lane's changes up to the sequencer `through` from a row.
+    pub(super) async fn acknowledge<R: OutboxRow>(
+        &self,
+        lane: LaneId,
+        row: &RowKey,
+        through: u64,
+        failures: Vec<Failure>,
+    ) -> Result<(), CatalogError> {
+        let bucket = self.registry.bucket_by_id(lane.bucket).ok_or(CatalogError::NoSuchBucket)?;
+        let edit = move |outbox: &mut Outbox| {
+            let is_changed = outbox.acknowledge(lane.subscription, through);
+            failures.iter().for_each(|failure| outbox.record_failure(*failure));
+            is_changed
+        };
+        self.edit_outbox::<R>(&bucket, row, edit).await
+    }
+
+    /// Removes an index entry if the local row does not have the change. The write hook leaves such
+    /// an entry behind when it replaces a corrupt row.
+    pub(super) async fn remove_stale_index_entry(
+        &self,
+        entry: &IndexEntry,
+    ) -> Result<(), ReplicationError> {
+        let (row, key) = (&entry.row, entry.key());
+        let partition = row.partition(&*self.coordinator.layout()?);
+        let remove = |record: Option<&[u8]>| {
+            let outbox = record.and_then(|record| outbox_in(row.table, record));
+            let mut batch = Batch::new();
+            if !entries_of(row, outbox.as_deref()).iter().any(|expected| expected.key() == key) {
+                batch.delete(Family::Local, key.clone());
+            }
+            batch
+        };
+        self.coordinator.replica().write_derived(row, partition, remove).await
+    }
+}

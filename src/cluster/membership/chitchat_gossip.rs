@@ -1,0 +1,551 @@
+//! The production [`Gossip`] implementation. It runs `chitchat` (Scuttlebutt with a phi accrual
+//! failure detector) over the QUIC connections between peers.
+//!
+//! # Failure handling
+//! - *chitchat terminates.* Every node start creates an incarnation, and chitchat panics if the
+//!   incarnations do not fit in one message. The limit is 895, or 769 with the longer IPv6
+//!   addresses. Dead incarnations expire quickly ([`GossipConfig::FORGOTTEN_AFTER`]), and a warning
+//!   is logged as the limit approaches. If gossip terminates, the node stops
+//!   ([`ChitchatGossip::ended`]), because it can no longer detect failures.
+//! - *Both sides of a long network partition forget each other.* A node remembers the peers that it
+//!   has seen, and periodically contacts those that gossip no longer lists.
+//! - *A machine was cloned after the node's first start.* Both machines have the same ID and count
+//!   as one node, which is logged as a warning. When the clone stops, the original is reported as
+//!   up again, even though the clone has a higher boot counter.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use async_trait::async_trait;
+use bytes::Bytes;
+use chitchat::transport::{Socket, Transport as ChitchatTransport};
+use chitchat::{
+    Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, ChitchatMessage, Deserializable,
+    FailureDetectorConfig, NodeState, Serializable, spawn_chitchat,
+};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, mpsc, watch};
+
+use super::gossip::{Gossip, Liveness, PeerState};
+use quorate_base::env::{Clock, TaskHandle, Tasks, log, metrics};
+use quorate_base::types::{NodeId, with_causes};
+use quorate_network::net::{GossipPacket, QuicTransport, Transport};
+
+static INCARNATIONS: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
+    metrics::gauge(
+        "quorate_gossip_lives",
+        "Number of node incarnations tracked by gossip. Gossip fails at 896, or at 770 with IPv6.",
+    )
+});
+
+/// The maximum length of a fact's value, in bytes. Each round carries the changed facts, and a
+/// gossip message is limited to 64 KiB.
+const FACT_BYTES_MAX: usize = 256;
+/// The bytes available for incarnations in a chitchat message: 65,507 minus 103 bytes of overhead.
+const INCARNATION_BYTES_MAX: usize = 65_404;
+/// The bytes per incarnation excluding the IP address. They cover the node ID, the boot counter and
+/// the version of its facts.
+const BYTES_PER_INCARNATION: usize = 69;
+/// The interval between attempts to contact a node that gossip no longer lists.
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
+/// The maximum number of addresses retained for contacting nodes that gossip no longer lists.
+const KNOWN_PEERS_MAX: usize = 1_024;
+
+/// The gossip configuration of a node.
+#[derive(Clone, Debug)]
+pub struct GossipConfig {
+    /// The cluster name sent with each round. Older releases gossip only with nodes that send the
+    /// same name.
+    pub cluster_id: String,
+    /// This node's ID.
+    pub node: NodeId,
+    /// This node's boot counter.
+    pub boot: u32,
+    /// The address at which peers reach this node.
+    pub advertise: SocketAddr,
+    /// Seed nodes, as `host:port`. Host names are resolved again every minute.
+    pub seeds: Vec<String>,
+    /// The time between gossip rounds. The default is [`GossipConfig::INTERVAL`].
+    pub interval: Duration,
+}
+
+impl GossipConfig {
+    /// The default time between gossip rounds. Only tests override it.
+    pub const INTERVAL: Duration = Duration::from_millis(250);
+    /// The phi value above which a node is considered down. The detector estimates the mean time
+    /// between heartbeats from two samples and chitchat's prior of five intervals. That mean stays
+    /// close to the gossip interval, so the detector acts like a timeout of about 7 intervals. With
+    /// an interval of 250 ms, it detects a killed node after about two seconds and tolerates a
+    /// pause of one second. The timeout grows on slow networks, where heartbeats arrive less often.
+    pub const PHI_THRESHOLD: f64 = 8.5;
+    /// The number of heartbeat intervals in the failure detector's sampling window.
+    pub const WINDOW: usize = 2;
+    /// The longest heartbeat interval that the failure detector uses as a sample.
+    pub const INTERVAL_MAX: Duration = Duration::from_secs(5);
+    /// The time for which a dead incarnation stays listed. The incarnation is gossiped during the
+    /// first half of that time. A crash-looping node would have to restart every 0.7 s to fill a
+    /// message.
+    pub const FORGOTTEN_AFTER: Duration = Duration::from_secs(20 * 60);
+}
+
+/// An error from starting gossip.
+#[derive(Debug, thiserror::Error)]
+pub enum GossipError {
+    /// The transport's gossip channel is already in use.
+    #[error("gossip is already running on this transport")]
+    Taken,
+    /// chitchat failed to start.
+    #[error("cannot start gossip: {reason}")]
+    Start {
+        /// The error reported by chitchat.
+        reason: String,
+    },
+}
+
+/// Gossip over QUIC. Dropping this value stops gossip on this node.
+pub struct ChitchatGossip {
+    shared: Arc<Shared>,
+    _tasks: [TaskHandle; 2],
+    handle: Arc<ChitchatHandle>,
+}
+
+struct Shared {
+    config: GossipConfig,
+    transport: Arc<QuicTransport>,
+    /// Published facts that have not been passed to chitchat yet. They wait here because chitchat's
+    /// lock is async.
+    unpublished: Mutex<BTreeMap<String, String>>,
+    published: Notify,
+    peers: Mutex<Vec<PeerState>>,
+    changes: watch::Sender<u64>,
+    /// The reason why gossip terminated, or `None` while it runs.
+    ended: watch::Sender<Option<String>>,
+}
+
+impl ChitchatGossip {
+    /// Starts gossip over `transport`. Must be called within a Tokio runtime, on which chitchat
+    /// then runs.
+    ///
+    /// # Errors
+    /// Returns [`GossipError::Taken`] if gossip is already running on the transport, or
+    /// [`GossipError::Start`] if chitchat fails to start.
+    pub async fn start(
+        transport: Arc<QuicTransport>,
+        config: GossipConfig,
+        clock: Arc<dyn Clock>,
+        tasks: Arc<dyn Tasks>,
+    ) -> Result<Arc<Self>, GossipError> {
+        let inbox = transport.take_gossip().ok_or(GossipError::Taken)?;
+        let gossip_transport = GossipTransport {
+            transport: Arc::clone(&transport),
+            inbox: Mutex::new(Some(inbox)),
+            cluster_id: config.cluster_id.clone(),
+        };
+        let handle = spawn_chitchat(chitchat_config(&config), Vec::new(), &gossip_transport)
+            .await
+            .map_err(|source| GossipError::Start { reason: source.to_string() })?;
+        let own = PeerState {
+            node: config.node,
+            boot: config.boot,
+            peer_address: config.advertise,
+            liveness: Liveness::Up,
+            facts: BTreeMap::new(),
+        };
+        let shared = Arc::new(Shared {
+            config,
+            transport,
+            unpublished: Mutex::new(BTreeMap::new()),
+            published: Notify::new(),
+            peers: Mutex::new(vec![own]),
+            changes: watch::channel(0).0,
+            ended: watch::channel(None).0,
+        });
+        let handle = Arc::new(handle);
+        let driver = drive(Arc::clone(&shared), Arc::clone(&handle), clock);
+        let driver = tasks.spawn("gossip", Box::pin(driver));
+        let end = report_termination(Arc::clone(&shared), handle.termination_watcher());
+        let watcher = tasks.spawn("gossip's end", Box::pin(end));
+        Ok(Arc::new(Self { shared, _tasks: [driver, watcher], handle }))
+    }
+
+    /// Starts a gossip round with the node at `address`, which need not be known yet.
+    pub fn contact(&self, address: SocketAddr) {
+        // This fails only if gossip has terminated, in which case the node stops.
+        drop(self.handle.gossip(address));
+    }
+
+    /// Returns a receiver for the reason why gossip terminated. Once it is set, the node can no
+    /// longer detect failures and must stop.
+    pub fn ended(&self) -> watch::Receiver<Option<String>> {
+        self.shared.ended.subscribe()
+    }
+}
+
+impl Gossip for ChitchatGossip {
+    fn publish(&self, fact: &str, value: String) {
+        if value.len() > FACT_BYTES_MAX {
+            log::warn!(
+                fact,
+                length = value.len(),
+                "dropped a gossip fact that exceeds the size limit"
+            );
+            return;
+        }
+        self.shared.unpublished.lock().insert(fact.to_owned(), value);
+        self.shared.published.notify_one();
+    }
+
+    fn peers(&self) -> Vec<PeerState> {
+        self.shared.peers.lock().clone()
+    }
+
+    fn changes(&self) -> watch::Receiver<u64> {
+        self.shared.changes.subscribe()
+    }
+}
+
+impl Drop for ChitchatGossip {
+    fn drop(&mut self) {
+        self.handle.abort();
+    }
+}
+
+fn chitchat_config(config: &GossipConfig) -> ChitchatConfig {
+    ChitchatConfig {
+        chitchat_id: ChitchatId::new(
+            config.node.to_string(),
+            u64::from(config.boot),
+            config.advertise,
+        ),
+        cluster_id: config.cluster_id.clone(),
+        gossip_interval: config.interval,
+        listen_addr: config.advertise,
+        seed_nodes: config.seeds.clone(),
+        failure_detector_config: FailureDetectorConfig::new(
+            GossipConfig::PHI_THRESHOLD,
+            GossipConfig::WINDOW,
+            GossipConfig::INTERVAL_MAX,
+            config.interval,
+            GossipConfig::FORGOTTEN_AFTER,
+        ),
+        marked_for_deletion_grace_period: GossipConfig::FORGOTTEN_AFTER,
+        catchup_callback: None,
+        extra_liveness_predicate: None,
+    }
+}
+
+/// Runs the gossip maintenance loop, which passes facts to chitchat, refreshes the peer list, and
+/// contacts nodes that are no longer listed.
+async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn Clock>) {
+    let chitchat = handle.chitchat();
+    let mut unlisted = UnlistedPeers::default();
+    let mut duplicates = DuplicateNodeIds::default();
+    let mut next_reconnect = clock.monotonic() + RECONNECT_INTERVAL;
+    let mut was_near_capacity = false;
+    loop {
+        let (peers, duplicate_address) = {
+            let mut chitchat = chitchat.lock().await;
+            for (fact, value) in std::mem::take(&mut *shared.unpublished.lock()) {
+                chitchat.self_node_state().set(fact, value);
+            }
+            let incarnations = chitchat.node_states().len();
+            warn_near_capacity(chitchat.node_states().keys(), &mut was_near_capacity);
+            INCARNATIONS.set(i64::try_from(incarnations).unwrap_or(i64::MAX));
+            (list_peers(&chitchat, shared.config.node), duplicate_address(&chitchat))
+        };
+        if clock.monotonic() >= next_reconnect {
+            next_reconnect = clock.monotonic() + RECONNECT_INTERVAL;
+            if let Some(address) = duplicates.observe(duplicate_address) {
+                log::warn!(
+                    %address,
+                    "detected another machine running with a copy of this node's data directory, \
+                     so both count as one node; stop the copy, wipe its data directory and \
+                     restart it"
+                );
+            }
+            if let Some(address) = unlisted.next(&peers) {
+                // This fails only if gossip has terminated, in which case the node stops.
+                drop(handle.gossip(address));
+            }
+        }
+        shared.replace(peers);
+        let pause = clock.sleep(shared.config.interval / 2);
+        let published = std::pin::pin!(shared.published.notified());
+        futures_util::future::select(published, pause).await;
+    }
+}
+
+/// Returns the fraction of a gossip message's capacity that these incarnations use.
+fn capacity_used<'a>(incarnations: impl Iterator<Item = &'a ChitchatId>) -> f64 {
+    let size = |incarnation: &ChitchatId| match incarnation.gossip_advertise_addr {
+        SocketAddr::V4(_) => BYTES_PER_INCARNATION + 4,
+        SocketAddr::V6(_) => BYTES_PER_INCARNATION + 16,
+    };
+    incarnations.map(size).sum::<usize>() as f64 / INCARNATION_BYTES_MAX as f64
+}
+
+/// Logs a warning each time the incarnations grow past two thirds of the capacity.
+fn warn_near_capacity<'a>(
+    incarnations: impl Iterator<Item = &'a ChitchatId>,
+    was_near_capacity: &mut bool,
+) {
+    let used = capacity_used(incarnations);
+    let is_near_capacity = used > 2.0 / 3.0;
+    if is_near_capacity && !*was_near_capacity {
+        log::warn!(
+            "node incarnations reached {:.0} % of the gossip message capacity, and gossip fails \
+             at 100 %; a node is restarting repeatedly, so find it with 'quorate status' and \
+             stop it",
+            used * 100.0
+        );
+    }
+    *was_near_capacity = is_near_capacity;
+}
+
+/// Waits for gossip to terminate and publishes the reason.
+async fn report_termination(shared: Arc<Shared>, end: impl Future<Output = anyhow::Result<()>>) {
+    let reason = match end.await {
+        Ok(()) => "gossip was shut down".to_owned(),
+        Err(error) => with_causes(error.as_ref()),
+    };
+    // Log at debug level, because gossip also terminates during a normal shutdown.
+    log::debug!(%reason, "gossip terminated");
+    shared.ended.send_replace(Some(reason));
+}
+
+/// The last addresses of all peers seen so far. After a long network partition, no other node may
+/// know them.
+#[derive(Default)]
+struct UnlistedPeers {
+    addresses: BTreeMap<NodeId, SocketAddr>,
+    last: Option<NodeId>,
+}
+
+impl UnlistedPeers {
+    /// Records the listed peers, and returns the address of the next unlisted peer in round-robin
+    /// order.
+    fn next(&mut self, listed: &[PeerState]) -> Option<SocketAddr> {
+        for peer in listed {
+            if self.addresses.len() < KNOWN_PEERS_MAX || self.addresses.contains_key(&peer.node) {
+                self.addresses.insert(peer.node, peer.peer_address);
+            }
+        }
+        let is_missing = |node: &NodeId| listed.iter().all(|peer| peer.node != *node);
+        let missing = || self.addresses.iter().filter(|(node, _)| is_missing(node));
+        let after = missing().find(|(node, _)| self.last.is_none_or(|last| **node > last));
+        let (node, address) = after.or_else(|| missing().next())?;
+        self.last = Some(*node);
+        Some(*address)
+    }
+}
+
+/// A detector for other machines that run with this node's ID.
+#[derive(Default)]
+struct DuplicateNodeIds {
+    consecutive_checks: u32,
+}
+
+impl DuplicateNodeIds {
+    /// The number of consecutive checks that must find a duplicate. An earlier incarnation of this
+    /// node at another address may still appear up during the first check.
+    const CHECKS_REQUIRED: u32 = 2;
+
+    /// Records the result of one check. Returns the duplicate's address at most once, when it is
+    /// confirmed.
+    fn observe(&mut self, up: Option<SocketAddr>) -> Option<SocketAddr> {
+        if self.consecutive_checks == Self::CHECKS_REQUIRED {
+            return None;
+        }
+        self.consecutive_checks = if up.is_some() { self.consecutive_checks + 1 } else { 0 };
+        up.filter(|_| self.consecutive_checks == Self::CHECKS_REQUIRED)
+    }
+}
+
+/// Returns the address of a live node that has this node's ID but a different address.
+fn duplicate_address(chitchat: &Chitchat) -> Option<SocketAddr> {
+    let own = chitchat.self_chitchat_id();
+    chitchat
+        .live_nodes()
+        .filter(|id| id.node_id == own.node_id)
+        .map(|id| id.gossip_advertise_addr)
+        .find(|address| *address != own.gossip_advertise_addr)
+}
+
+impl Shared {
+    fn replace(&self, peers: Vec<PeerState>) {
+        if *self.peers.lock() == peers {
+            return;
+        }
+        // Register the down nodes first, so that a live node wins if it has reused an address.
+        for liveness in [Liveness::Down, Liveness::Up] {
+            for peer in peers.iter().filter(|peer| peer.liveness == liveness) {
+                self.transport.learn(peer.node, peer.peer_address);
+            }
+        }
+        let before = std::mem::replace(&mut *self.peers.lock(), peers.clone());
+        log_changes(&before, &peers);
+        self.changes.send_modify(|count| *count += 1);
+    }
+}
+
+fn log_changes(before: &[PeerState], after: &[PeerState]) {
+    let known: BTreeMap<_, _> = before.iter().map(|peer| (peer.node, peer)).collect();
+    for peer in after {
+        let liveness = known.get(&peer.node).map(|peer| peer.liveness);
+        if liveness != Some(peer.liveness) {
+            let address = peer.peer_address;
+            log::info!(node = %peer.node, %address, liveness = ?peer.liveness, "peer liveness changed");
+        }
+    }
+}
+
+/// Returns all nodes known to chitchat, sorted by ID. If a node has several incarnations, a live
+/// one is preferred, and then the one with the highest boot counter.
+fn list_peers(chitchat: &Chitchat, own: NodeId) -> Vec<PeerState> {
+    let live: std::collections::BTreeSet<_> = chitchat.live_nodes().collect();
+    let mut peers = BTreeMap::new();
+    for (id, state) in chitchat.node_states() {
+        let up = live.contains(id) || *id == *chitchat.self_chitchat_id();
+        let Some(peer) = peer_state(id, state, if up { Liveness::Up } else { Liveness::Down })
+        else {
+            continue;
+        };
+        // Peers may still gossip about other incarnations of this node. Use only the current one.
+        if peer.node == own && *id != *chitchat.self_chitchat_id() {
+            continue;
+        }
+        let rank = |peer: &PeerState| (peer.liveness == Liveness::Up, peer.boot);
+        match peers.get(&peer.node) {
+            Some(known) if rank(known) > rank(&peer) => {}
+            _ => drop(peers.insert(peer.node, peer)),
+        }
+    }
+    peers.into_values().collect()
+}
+
+fn peer_state(id: &ChitchatId, state: &NodeState, liveness: Liveness) -> Option<PeerState> {
+    let facts =
+        state.key_values().map(|(fact, value)| (fact.to_owned(), value.to_owned())).collect();
+    Some(PeerState {
+        node: id.node_id.parse().ok()?,
+        boot: u32::try_from(id.generation_id).ok()?,
+        peer_address: id.gossip_advertise_addr,
+        liveness,
+        facts,
+    })
+}
+
+/// The adapter that sends chitchat's messages over the peer transport.
+struct GossipTransport {
+    transport: Arc<QuicTransport>,
+    inbox: Mutex<Option<mpsc::Receiver<GossipPacket>>>,
+    cluster_id: String,
+}
+
+#[async_trait]
+impl ChitchatTransport for GossipTransport {
+    async fn open(&self, _listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
+        let inbox = self.inbox.lock().take().context("gossip socket is already open")?;
+        let cluster_id = self.cluster_id.clone();
+        Ok(Box::new(GossipSocket { transport: Arc::clone(&self.transport), inbox, cluster_id }))
+    }
+}
+
+struct GossipSocket {
+    transport: Arc<QuicTransport>,
+    inbox: mpsc::Receiver<GossipPacket>,
+    cluster_id: String,
+}
+
+#[async_trait]
+impl Socket for GossipSocket {
+    async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
+        self.transport.send_gossip(to, Bytes::from(message.serialize_to_vec()));
+        Ok(())
+    }
+
+    async fn recv(&mut self) -> anyhow::Result<(SocketAddr, ChitchatMessage)> {
+        loop {
+            let packet = self.inbox.recv().await.context("peer transport stopped")?;
+            let mut bytes = &packet.message[..];
+            match ChitchatMessage::deserialize(&mut bytes) {
+                // The cluster name is derived from the cluster secret, so it differs between nodes
+                // during a rotation of that secret. The TLS handshake has already proven that the
+                // sender shares a secret with this node.
+                Ok(ChitchatMessage::Syn { digest, .. }) => {
+                    let cluster_id = self.cluster_id.clone();
+                    return Ok((packet.address, ChitchatMessage::Syn { cluster_id, digest }));
+                }
+                Ok(message) => return Ok((packet.address, message)),
+                Err(error) => {
+                    log::warn!(peer = %packet.peer, %error, "failed to decode a gossip message");
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn peer(id: u8) -> PeerState {
+        PeerState {
+            node: NodeId::from_bytes([id; 16]),
+            boot: 1,
+            peer_address: SocketAddr::from(([10, 0, 0, id], 1)),
+            liveness: Liveness::Down,
+            facts: BTreeMap::new(),
+        }
+    }
+
+    #[test]
+    fn unlisted_peers_are_contacted_round_robin_until_listed() {
+        let mut unlisted = UnlistedPeers::default();
+        let all: Vec<PeerState> = (1..=4).map(peer).collect();
+
+        assert_eq!(unlisted.next(&all), None);
+        let left = &all[..2];
+        let contacted: Vec<_> = (0..3).filter_map(|_| unlisted.next(left)).collect();
+        let address_of = |id: u8| peer(id).peer_address;
+        assert_eq!(contacted, [address_of(3), address_of(4), address_of(3)]);
+        assert_eq!(unlisted.next(&all[..3]), Some(address_of(4)));
+        assert_eq!(unlisted.next(&all), None);
+    }
+
+    #[test]
+    fn ipv6_incarnations_fill_a_message_sooner() {
+        let fits = |address: &str, count: u64| {
+            let incarnation =
+                |boot| ChitchatId::new(peer(1).node.to_string(), boot, address.parse().unwrap());
+            capacity_used((0..count).map(incarnation).collect::<Vec<_>>().iter()) <= 1.0
+        };
+
+        assert!(fits("10.0.0.1:9002", 895) && !fits("10.0.0.1:9002", 896));
+        assert!(fits("[2001:db8::1]:9002", 769) && !fits("[2001:db8::1]:9002", 770));
+    }
+
+    #[test]
+    fn duplicate_id_is_reported_once_after_two_consecutive_checks() {
+        let mut duplicates = DuplicateNodeIds::default();
+        let duplicate_address = Some(peer(1).peer_address);
+
+        let reported = [
+            duplicate_address,
+            None,
+            duplicate_address,
+            duplicate_address,
+            duplicate_address,
+            None,
+            duplicate_address,
+            duplicate_address,
+        ]
+        .map(|up| duplicates.observe(up));
+
+        assert_eq!(reported, [None, None, None, duplicate_address, None, None, None, None]);
+    }
+}

@@ -1,0 +1,64 @@
+//! The keys of the facts (key-value pairs) that nodes publish through gossip.
+
+/// The node's name.
+pub const NAME: &str = "name";
+/// The node's zone.
+pub const ZONE: &str = "zone";
+/// The node's capacity in GiB.
+pub const CAPACITY: &str = "capacity";
+/// The node's cluster ID, which is empty before `cluster init`.
+pub const CLUSTER: &str = "cluster";
+/// The node's active layout version.
+pub const LAYOUT: &str = "layout";
+/// The node's software version.
+pub const VERSION: &str = "version";
+/// The node's latest liveness marker.
+pub const ALIVE: &str = "alive";
+/// Rebuild progress as `done/total` partitions, or empty if no rebuild is running.
+pub const REBUILDING: &str = "rebuilding";
+/// Whether the node can vote in Paxos rounds. The value is `no` while it cannot.
+pub const VOTES: &str = "votes";
+/// The health of the node's disk.
+pub const DISK: &str = "disk";
+/// Present if the node supports membership changes.
+pub const SUPPORTS_RECONFIGURATION: &str = "seats";
+/// The node's storage class configuration.
+pub const CLASSES: &str = "classes";
+/// Present if the node supports encryption, erasure coding, storage classes and quotas.
+pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
+/// The node's feature revision, a number. A node that does not report it has revision 0.
+pub const REVISION: &str = "revision";
+/// The feature revision of this release. Raise it for a feature that older members would ignore or
+/// misread.
+pub const CURRENT_REVISION: u32 = OUTBOX_REVISION;
+/// The feature revision that introduced the outbox, targets, sites, and the expiry and data types of
+/// the key-value API.
+pub const OUTBOX_REVISION: u32 = 4;
+/// The feature revision that introduced users, roles, sessions, rate limits, access logging,
+/// websites and appends.
+pub const IDENTITY_REVISION: u32 = 3;
+/// The feature revision that introduced self-healing, range splits, wider metadata and packs.
+pub const SCALING_REVISION: u32 = 2;
+
+/// Returns the feature revision in a node's facts.
+#[must_use]
+pub fn revision(facts: &std::collections::BTreeMap<String, String>) -> u32 {
+    facts.get(REVISION).and_then(|text| text.parse().ok()).unwrap_or(0)
+}
+/// The node's count of objects that would not survive the loss of a zone. Releases that cannot
+/// re-encode objects do not publish this fact.
+pub const ZONE_UNSAFE: &str = "zone_unsafe";
+/// The fault of the node's audit log, as a verb phrase. The value is empty if there is no fault.
+pub const AUDIT_FAULT: &str = "audit_fault";
+/// The name of a bucket in which the node's packer keeps failing. Otherwise, the value is empty.
+pub const PACKING_STALLED: &str = "packing_stalled";
+/// [`REENCODING_ACTIVE`] or [`REENCODING_STUCK`] while a cluster plan waits for the node's
+/// re-encoding job. Otherwise, the value is empty.
+pub const REENCODING: &str = "reencoding";
+/// The value of [`REENCODING`] while the job is making progress.
+pub const REENCODING_ACTIVE: &str = "active";
+/// The value of [`REENCODING`] while the job is halted or failing.
+pub const REENCODING_STUCK: &str = "stuck";
+/// The overdue changes that the node must deliver, by target, as JSON. The value is empty if there
+/// are none.
+pub const BACKLOGS: &str = "backlogs";

@@ -1,0 +1,48 @@
+//! The gossip interface, which provides each peer's published facts and liveness.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use tokio::sync::watch;
+
+use quorate_base::types::NodeId;
+
+/// The failure detector's view of a peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Liveness {
+    /// The peer sent a heartbeat recently.
+    Up,
+    /// The peer has been silent for longer than the failure detector allows.
+    Down,
+}
+
+/// The gossip state of one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PeerState {
+    /// The node ID.
+    pub node: NodeId,
+    /// The node's boot counter. A higher value supersedes a lower one.
+    pub boot: u32,
+    /// The address at which peers reach the node.
+    pub peer_address: SocketAddr,
+    /// Whether the node appears to be up.
+    pub liveness: Liveness,
+    /// Small key-value pairs that the node publishes, such as its zone, software version, layout
+    /// version and disk health.
+    pub facts: BTreeMap<String, String>,
+}
+
+/// A gossip service. Production uses `chitchat` over QUIC, and the simulation uses a deterministic
+/// test double.
+pub trait Gossip: Send + Sync + 'static {
+    /// Publishes a fact about this node. Facts must be small (under 256 bytes) and should rarely
+    /// change.
+    fn publish(&self, fact: &str, value: String);
+
+    /// Returns all known nodes, including this one, sorted by ID.
+    fn peers(&self) -> Vec<PeerState>;
+
+    /// Returns a counter that increments whenever a node appears, disappears or changes a fact.
+    fn changes(&self) -> watch::Receiver<u64>;
+}

@@ -1,0 +1,132 @@
+//! The node's active layout and its durable copy.
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use arc_swap::ArcSwapOption;
+use futures_util::future::BoxFuture;
+use tokio::sync::{OwnedMutexGuard, watch};
+
+use quorate_base::codec::{decode_format, encode_format};
+use quorate_base::ring::{Layout, LayoutVersion};
+use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
+
+const LAYOUT_KEY: &[u8] = b"layout";
+
+/// A lock that a [`LayoutPreparer`] holds until the layout is active.
+pub(crate) type ActivationGuard = Option<OwnedMutexGuard<()>>;
+
+/// A component that must store state before a layout becomes active on this node.
+pub(crate) trait LayoutPreparer: Send + Sync {
+    /// Prepares for the change from `current` to `next`. An error prevents the activation.
+    fn prepare<'a>(
+        &'a self,
+        current: &'a Layout,
+        next: &'a Layout,
+    ) -> BoxFuture<'a, Result<ActivationGuard, StoreError>>;
+}
+
+/// The holder of the active layout. Reads are lock-free.
+pub struct LayoutHolder {
+    current: ArcSwapOption<Layout>,
+    meta: Arc<dyn MetaStore>,
+    installed: watch::Sender<u64>,
+    /// The highest layout version that any node is known to have.
+    highest_known: watch::Sender<u64>,
+    preparer: OnceLock<Weak<dyn LayoutPreparer>>,
+}
+
+impl LayoutHolder {
+    /// Loads the stored layout, if there is one.
+    ///
+    /// # Errors
+    /// Returns an error if the stored layout is corrupt or was written by a newer release.
+    pub fn open(meta: Arc<dyn MetaStore>) -> Result<Arc<Self>, StoreError> {
+        let stored = meta.get(Family::Local, LAYOUT_KEY)?;
+        let current = stored
+            .map(|bytes| {
+                decode_format::<Layout>(&bytes).map(Arc::new).map_err(|error| StoreError::Damaged {
+                    path: "meta/local/layout".into(),
+                    reason: error.to_string(),
+                })
+            })
+            .transpose()?;
+        let version = current.as_ref().map_or(0, |layout| layout.version().0);
+        let (installed, _) = watch::channel(version);
+        let (highest_known, _) = watch::channel(version);
+        let (current, preparer) = (ArcSwapOption::from(current), OnceLock::new());
+        Ok(Arc::new(Self { current, meta, installed, highest_known, preparer }))
+    }
+
+    /// Returns the active layout, or `None` before `cluster init`.
+    #[must_use]
+    pub fn current(&self) -> Option<Arc<Layout>> {
+        self.current.load_full()
+    }
+
+    /// Calls `inspect` with the active layout, which is cheaper than [`LayoutHolder::current`].
+    pub(crate) fn inspect<T>(&self, inspect: impl FnOnce(&Layout) -> T) -> Option<T> {
+        self.current.load().as_deref().map(inspect)
+    }
+
+    /// Registers the component that prepares for each new layout. Only the first call has an effect.
+    pub(crate) fn prepare_with(&self, preparer: Weak<dyn LayoutPreparer>) {
+        self.preparer.get_or_init(|| preparer);
+    }
+
+    /// Prepares for the activation of `next`. The caller must hold the result until
+    /// [`LayoutHolder::install`] returns.
+    pub(super) async fn prepare(&self, next: &Layout) -> Result<ActivationGuard, StoreError> {
+        let (Some(preparer), Some(current)) = (self.preparer.get(), self.current()) else {
+            return Ok(None);
+        };
+        preparer.upgrade().ok_or(StoreError::Stopping)?.prepare(&current, next).await
+    }
+
+    /// Returns a receiver for the active layout version, which is 0 before `cluster init`.
+    #[must_use]
+    pub fn versions(&self) -> watch::Receiver<u64> {
+        self.installed.subscribe()
+    }
+
+    /// Records that another node has this layout version, which triggers a fetch if the version is
+    /// new.
+    pub fn hear(&self, LayoutVersion(version): LayoutVersion) {
+        let raise = |highest_known: &mut u64| {
+            let is_later = version > *highest_known;
+            *highest_known = version.max(*highest_known);
+            is_later
+        };
+        self.highest_known.send_if_modified(raise);
+    }
+
+    /// Resets the highest known version to the installed version.
+    pub(super) fn reset_highest_known(&self) {
+        self.highest_known.send_if_modified(|highest_known| {
+            *highest_known = *self.installed.borrow();
+            false
+        });
+    }
+
+    /// Returns a receiver for the highest layout version that any node is known to have.
+    pub(super) fn watch_highest_known(&self) -> watch::Receiver<u64> {
+        self.highest_known.subscribe()
+    }
+
+    /// Stores `layout` durably and then activates it. Blocks the calling thread.
+    ///
+    /// # Errors
+    /// Returns an error if the write fails, in which case the layout is not activated.
+    pub fn install(&self, layout: Arc<Layout>) -> Result<(), StoreError> {
+        let bytes = encode_format(&*layout).map_err(|error| StoreError::Damaged {
+            path: "meta/local/layout".into(),
+            reason: error.to_string(),
+        })?;
+        let mut batch = Batch::new();
+        batch.put(Family::Local, LAYOUT_KEY, bytes);
+        self.meta.write(&[batch], Durability::Synced)?;
+        let version = layout.version().0;
+        self.current.store(Some(layout));
+        self.installed.send_replace(version);
+        Ok(())
+    }
+}

@@ -1,0 +1,78 @@
+//! The requests and responses of the membership service.
+
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+use quorate_base::env::UnixMillis;
+use quorate_base::types::NodeId;
+
+use super::incarnations::IncarnationRecord;
+use super::layout_delta::{LayoutDelta, LayoutId};
+use super::rejoin::MemberLookup;
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum MembershipRequest {
+    Install {
+        layout: bytes::Bytes,
+    },
+    Fetch,
+    /// Asks the peer to install the layout that `delta` produces from the peer's active layout.
+    /// Earlier releases reject this request.
+    InstallDelta {
+        delta: LayoutDelta,
+    },
+    /// Requests the peer's layout if it is later than `base`, preferably as a delta. Earlier
+    /// releases reject this request.
+    FetchAfter {
+        base: LayoutId,
+    },
+    /// Asks the proposer to create the first layout with these numbers of nodes and partitions.
+    Propose {
+        expected: u32,
+        partitions: u32,
+        patience_millis: u64,
+    },
+    /// Requests the peer's wall time and its record of the node `about`.
+    Clock {
+        about: NodeId,
+    },
+    /// Requests the member that has this name and address.
+    WhoWas {
+        name: String,
+        address: SocketAddr,
+    },
+    /// Asks whether an operator approved the rebuild of `node`, whose last boot counter was `boot`.
+    RebuildApproval {
+        node: NodeId,
+        boot: u32,
+    },
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) enum MembershipReply {
+    Installed,
+    /// The first layout is active on all of its members.
+    Proposed {
+        layout: bytes::Bytes,
+    },
+    Layout {
+        layout: Option<bytes::Bytes>,
+    },
+    Delta {
+        delta: LayoutDelta,
+    },
+    Refused {
+        reason: String,
+    },
+    Clock {
+        wall: UnixMillis,
+        remembered: Option<IncarnationRecord>,
+    },
+    Was {
+        recollection: MemberLookup,
+    },
+    RebuildApproval {
+        is_approved: bool,
+    },
+}

@@ -1,0 +1,54 @@
+//! Cluster membership: node identity, gossip, failure detection and the active layout (Dynamo
+//! §4.8).
+//!
+//! # Invariants
+//! 1. Liveness is advisory. Gossip may be wrong, so only performance depends on it.
+//! 2. Replica placement comes only from the decided [`Layout`](quorate_base::ring::Layout).
+//! 3. A node that has a cluster ID rejects any other cluster ID.
+//! 4. A node activates a layout only after storing it durably.
+//! 5. A node never serves as a replica for data that it has lost. If its data directory was wiped,
+//!    the node rejoins as *rebuilding*. If the directory is older than its peers' records, the node
+//!    stops and never starts on that directory again.
+
+mod address_book;
+mod bootstrap;
+mod bootstrap_error;
+mod chitchat_gossip;
+mod clocks;
+mod conflicts;
+pub mod facts;
+mod gossip;
+mod identity;
+mod incarnations;
+mod layout_delta;
+mod layout_holder;
+mod layout_sync;
+mod messages;
+mod peer_checks;
+mod rebuild_approval;
+mod rejoin;
+mod state;
+
+pub use address_book::{AddressBook, LivenessMarkerStore, PeerRecord};
+pub use bootstrap::{
+    MEMBERSHIP_SERVICE, Membership, MembershipEnvironment, initial_facts, member_of,
+};
+pub use bootstrap_error::{BootstrapError, MEMBERS_MAX};
+pub use chitchat_gossip::{ChitchatGossip, GossipConfig, GossipError};
+pub use clocks::{AgreedClock, CLOCK_OFFSET_MAX, ClockFault, PeerClocks};
+pub use conflicts::{NodeConflict, find_node_conflict};
+pub use gossip::{Gossip, Liveness, PeerState};
+pub use identity::{IDENTITY_FILE, Identity, IdentityError};
+pub use incarnations::{DataDirectoryState, IncarnationRecord, StartupState};
+pub use layout_delta::LAYOUT_BYTES_MAX;
+pub use layout_holder::LayoutHolder;
+pub(crate) use layout_holder::{ActivationGuard, LayoutPreparer};
+pub use rebuild_approval::{ApprovalError, REBUILD_APPROVAL_LIFETIME, is_rebuild_approved};
+pub use rejoin::{
+    FormerMember, MemberLookup, PreviousIdentity, query_former_member, resolve_previous_identity,
+};
+pub use state::MembershipState;
+
+#[cfg(test)]
+#[path = "../../../tests/fuzz/membership.rs"]
+mod fuzz;

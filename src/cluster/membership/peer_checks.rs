@@ -1,0 +1,208 @@
+//! The periodic membership worker. Every few seconds, it compares clocks with the peers, checks for
+//! a rolled-back data directory, updates the address book and publishes a liveness marker.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+
+use quorate_base::consensus::majority;
+use quorate_base::env::{NextStep, Step, UnixMillis, Worker, blocking, deadline_in, log};
+use quorate_base::types::NodeId;
+use quorate_store::StoreError;
+
+use super::bootstrap::{Membership, MembershipReply, MembershipRequest};
+use super::clocks::{CLOCK_OFFSET_MAX, clock_offset};
+use super::facts;
+use super::gossip::{Liveness, PeerState};
+use super::incarnations::{IncarnationRecord, LivenessMarker, StartupState, check_for_rollback};
+
+/// The interval between rounds once the peers have confirmed that the data directory was not rolled
+/// back.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// The interval between rounds until the data directory is confirmed. It is short so that clock
+/// skew or a rollback is detected early.
+const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The timeout for reading a peer's clock. With a longer round trip, network delay would dominate
+/// the reading.
+const CLOCK_READ_TIMEOUT: Duration = Duration::from_secs(2);
+/// The number of rounds between updates of the liveness marker and the stored address book.
+const ROUNDS_PER_MARKER: u64 = 4;
+
+impl Membership {
+    /// Returns the worker, which runs until the membership service is dropped.
+    pub fn worker(self: &Arc<Self>) -> Worker {
+        let step: Step<(Weak<Self>, u64)> = |(membership, round)| {
+            async move {
+                let membership = membership.upgrade()?;
+                membership.round(*round).await;
+                *round += 1;
+                Some(membership.next_run())
+            }
+            .boxed()
+        };
+        Worker::new("membership rounds", self.next_run(), (Arc::downgrade(self), 0), step)
+    }
+
+    fn next_run(&self) -> NextStep {
+        let is_confirmed = *self.confirmed.borrow();
+        NextStep::after(if is_confirmed { CHECK_INTERVAL } else { STARTUP_CHECK_INTERVAL })
+    }
+
+    async fn round(&self, round: u64) {
+        let me = self.identity().node;
+        let peers = self.env.gossip.peers();
+        self.log_foreign_nodes(&peers);
+        let up = peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up);
+        let responses = join_all(up.map(|peer| self.read_clock(me, peer))).await;
+        // Check the peers' records of this node first, because publishing a new marker would change
+        // those records.
+        let mut responses = responses.into_iter().flatten();
+        if let Some(reason) =
+            responses.find_map(|(peer, record)| self.check_peer_record(&peer, record))
+        {
+            self.stop_for_rollback(reason).await;
+        }
+        let is_newly_confirmed = self.confirm_data_directory();
+        self.state.book.note(me, &peers);
+        if (is_newly_confirmed || round.is_multiple_of(ROUNDS_PER_MARKER))
+            && let Err(error) = self.save_and_publish_marker().await
+        {
+            log::warn!(%error, "failed to store the address book or the liveness marker");
+        }
+    }
+
+    /// Reads one peer's clock and its record of this node.
+    async fn read_clock(
+        &self,
+        me: NodeId,
+        peer: &PeerState,
+    ) -> Option<(PeerState, Option<IncarnationRecord>)> {
+        let clock = &self.env.clock;
+        let sent = (clock.wall(), clock.monotonic());
+        let deadline = deadline_in(&**clock, CLOCK_READ_TIMEOUT);
+        let request = MembershipRequest::Clock { about: me };
+        let MembershipReply::Clock { wall, remembered } =
+            self.call_with_deadline(peer.node, &request, deadline).await.ok()?
+        else {
+            return None;
+        };
+        let now = clock.monotonic();
+        // Derive the receive time from the monotonic clock, in case the wall clock was adjusted
+        // during the request.
+        let elapsed = u64::try_from(now.since(sent.1).as_millis()).unwrap_or(u64::MAX);
+        let received = UnixMillis(sent.0.0.saturating_add(elapsed));
+        let ahead = clock_offset(sent.0, received, wall);
+        let first = self.state.clocks.ahead(peer.node, now).is_none();
+        self.state.clocks.note(peer.node, ahead, (received, now));
+        if first && u128::from(ahead.unsigned_abs()) > CLOCK_OFFSET_MAX.as_millis() {
+            let name = peer.facts.get(facts::NAME);
+            log::warn!(peer = %peer.node, name, ahead_ms = ahead, "detected clock skew with a peer");
+        }
+        Some((peer.clone(), remembered))
+    }
+
+    /// Returns the reason to stop this node if the peer's record shows a rollback. Otherwise,
+    /// counts the peer as a confirmation.
+    fn check_peer_record(
+        &self,
+        peer: &PeerState,
+        record: Option<IncarnationRecord>,
+    ) -> Option<String> {
+        let checked =
+            record.map_or(Ok(()), |record| check_for_rollback(self.state.awakening, record));
+        let Err(rollback) = checked else {
+            if !*self.confirmed.borrow() {
+                self.confirmers.lock().insert(peer.node);
+            }
+            return None;
+        };
+        let name = peer.facts.get(facts::NAME).map_or("a peer", String::as_str);
+        Some(format!(
+            "{rollback} (reported by {name}). The node may have lost acknowledged writes: stop \
+             it, wipe its data directory and start it once with --rebuild"
+        ))
+    }
+
+    /// Marks the data directory as rolled back and signals the node to stop. The mark is durable,
+    /// because a supervisor may restart the node.
+    async fn stop_for_rollback(&self, reason: String) {
+        if self.stop_reason.borrow().is_some() {
+            return;
+        }
+        log::error!(%reason, "detected a rolled-back data directory; stopping the node");
+        if let Err(error) = self.change_identity(|identity| identity.outdated = true).await {
+            log::error!(%error, "failed to mark the data directory as rolled back");
+        }
+        self.stop_reason.send_replace(Some(reason));
+    }
+
+    /// Marks the data directory as confirmed once a majority of members, counting this node, has
+    /// found no rollback. That majority intersects any majority with which this node acknowledged a
+    /// write. Returns true only in the round that confirms the directory.
+    fn confirm_data_directory(&self) -> bool {
+        let Some(layout) = self.holder().current() else { return false };
+        let confirmers = self.confirmers.lock();
+        let members = layout.members();
+        let agree = members.iter().filter(|member| confirmers.contains(&member.node)).count() + 1;
+        agree >= majority(members.len())
+            && self.stop_reason.borrow().is_none()
+            && self.confirmed.send_if_modified(|confirmed| !std::mem::replace(confirmed, true))
+    }
+
+    /// Saves the address book, and publishes a new liveness marker once the data directory is
+    /// confirmed. Until then, the stored marker must not change, because peers check it again at
+    /// the next start. After the first peer's check, the old marker is republished so that peers
+    /// record this start.
+    async fn save_and_publish_marker(&self) -> Result<(), StoreError> {
+        let is_rolled_back = self.stop_reason.borrow().is_some();
+        let is_confirmed = *self.confirmed.borrow() && !is_rolled_back;
+        let is_compared = !self.confirmers.lock().is_empty() && !is_rolled_back;
+        let (markers, book) = (Arc::clone(&self.state.signs), Arc::clone(&self.state.book));
+        let wall = self.env.clock.wall().0;
+        let marker_time = blocking(&self.env.tasks, move || {
+            book.save()?;
+            match is_confirmed {
+                true => markers.give(wall).map(Some),
+                false => Ok(is_compared.then(|| markers.last())),
+            }
+        });
+        let marker_time = marker_time.await.unwrap_or(Err(StoreError::Stopping))?;
+        let Some(alive) = marker_time else { return Ok(()) };
+        let StartupState { boot, life, .. } = self.state.awakening;
+        let marker = LivenessMarker { boot, life, alive };
+        self.env.gossip.publish(facts::ALIVE, marker.to_string());
+        Ok(())
+    }
+
+    /// Logs one error for each node that has this cluster's secret but belongs to another cluster.
+    fn log_foreign_nodes(&self, peers: &[PeerState]) {
+        let foreign_peers = self.strangers_among(peers);
+        let now: BTreeSet<NodeId> = foreign_peers.iter().map(|peer| peer.node).collect();
+        let before = std::mem::replace(&mut *self.foreign_nodes.lock(), now);
+        for peer in foreign_peers.into_iter().filter(|peer| !before.contains(&peer.node)) {
+            let theirs = peer.facts.get(facts::CLUSTER);
+            let name = peer.facts.get(facts::NAME);
+            let address = peer.peer_address;
+            log::error!(
+                peer = %peer.node, name, %address, theirs,
+                "found a node of another cluster that uses this cluster's secret"
+            );
+        }
+    }
+
+    /// Returns the live peers that report a different cluster ID.
+    pub fn strangers_among<'a>(&self, peers: &'a [PeerState]) -> Vec<&'a PeerState> {
+        let Some(own) = self.identity().cluster.map(|cluster| cluster.to_string()) else {
+            return Vec::new();
+        };
+        let foreign = |peer: &&PeerState| {
+            let cluster_id =
+                peer.facts.get(facts::CLUSTER).filter(|cluster_id| !cluster_id.is_empty());
+            peer.liveness == Liveness::Up && cluster_id.is_some_and(|cluster_id| *cluster_id != own)
+        };
+        peers.iter().filter(foreign).collect()
+    }
+}

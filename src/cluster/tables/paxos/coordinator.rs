@@ -1,0 +1,221 @@
+//! The entry point for reads, writes and scans at every consistency level. Requests take the quorum
+//! path unless Paxos has to decide the row.
+
+use std::ops::Deref;
+use std::sync::{Arc, LazyLock};
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+
+use crate::tables::quorum::level::Level;
+use crate::tables::quorum::{
+    CoordinatorParts, HeldBy, NewWrite, QuorumCoordinator, ReadReceipt, RowReader, ScanPage,
+    ScanQuery, WriteReceipt, count_read,
+};
+use crate::tables::replica::error::ReplicationError;
+use crate::tables::replica::message::ReadDetail;
+use crate::tables::replica::mode::{ReplicationMode, era_of};
+use crate::tables::replica::row_format::record_in;
+use crate::tables::replica::row_key::RowKey;
+use quorate_base::env::{metrics, probe};
+use quorate_base::ring::ShardSegment;
+
+use super::operation::{OperationKind, PaxosOperation, PaxosReceipt, Resolution};
+use super::state::PaxosState;
+
+pub(in crate::tables) static CONFLICTS_RESOLVED: LazyLock<prometheus::IntCounter> =
+    LazyLock::new(|| {
+        metrics::counter(
+            "quorate_strong_settled_total",
+            "Number of Paxos rounds that resolved a row of a strong bucket on which the replicas \
+         disagreed.",
+        )
+    });
+
+/// The coordinator for requests from this node's clients. It is cheap to clone.
+///
+/// It offers all operations of [`QuorumCoordinator`] and adds the Paxos path.
+#[derive(Clone)]
+pub struct Coordinator {
+    quorum: QuorumCoordinator,
+    /// The state shared by all Paxos rounds on this node.
+    pub(super) paxos_state: Arc<PaxosState>,
+}
+
+impl Deref for Coordinator {
+    type Target = QuorumCoordinator;
+
+    fn deref(&self) -> &QuorumCoordinator {
+        &self.quorum
+    }
+}
+
+impl Coordinator {
+    /// Creates a coordinator.
+    #[must_use]
+    pub fn new(parts: CoordinatorParts) -> Self {
+        let quorum = QuorumCoordinator::new(parts);
+        let paxos_state = PaxosState::new(quorum.context.node, quorum.context.boot);
+        Self { quorum, paxos_state }
+    }
+
+    /// Writes a record to the replicas of `row`. At sloppy consistency levels, fallback nodes take
+    /// the place of unreachable replicas.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::Unavailable`], which states whether the write may have taken
+    /// effect.
+    pub async fn write(
+        &self,
+        row: &RowKey,
+        write: NewWrite,
+    ) -> Result<WriteReceipt, ReplicationError> {
+        match write.level == Level::Strong && row.table.has_rounds() {
+            true => self.write_with_paxos(row, write).await,
+            false => self.quorum.write(row, write).await,
+        }
+    }
+
+    /// Writes a record unconditionally through Paxos.
+    async fn write_with_paxos(
+        &self,
+        row: &RowKey,
+        write: NewWrite,
+    ) -> Result<WriteReceipt, ReplicationError> {
+        let epoch = self.replica.schema(row.table)?.record_info(&write.record)?.bucket_epoch;
+        let operation = PaxosOperation {
+            n: write.n,
+            era: era_of(epoch.unwrap_or_default()),
+            begun: write.begun,
+            wanted: OperationKind::Write(write.record, write.inline),
+            tombstone: Bytes::new(),
+        };
+        let PaxosReceipt { resolution, served } = self.resolve(row, operation).await?;
+        match resolution {
+            Resolution::Written(record) => Ok(WriteReceipt { record, served }),
+            Resolution::Mismatch(_) | Resolution::Read(_) => Err(ReplicationError::Contested),
+        }
+    }
+
+    /// Reads `row` from a quorum of its replicas. If the replicas disagree on a row that Paxos
+    /// decides, a round writes the latest value back before it is returned (R8).
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::Unavailable`] if too few replicas respond. The row is never
+    /// reported as absent in that case.
+    pub async fn read(
+        &self,
+        row: &RowKey,
+        n: usize,
+        level: Level,
+        want: ReadDetail,
+    ) -> Result<ReadReceipt, ReplicationError> {
+        let read = self.quorum.read(row, n, level, want).await;
+        if !matches!(read, Err(ReplicationError::Contested)) {
+            return read;
+        }
+        let read = self.read_with_paxos(row, n, OperationKind::Read, Bytes::new()).await;
+        count_read(&read);
+        read
+    }
+
+    /// Runs a Paxos round that rewrites the latest value of a row on all replicas. The round writes
+    /// `tombstone` if the row has no value.
+    pub(in crate::tables) async fn rewrite_latest(
+        &self,
+        row: &RowKey,
+        n: usize,
+        tombstone: Bytes,
+    ) -> Result<(), ReplicationError> {
+        self.read_with_paxos(row, n, OperationKind::Renewed, tombstone).await.map(drop)
+    }
+
+    /// Reads a row through a Paxos round. The returned value is stored on a majority of the
+    /// replicas.
+    async fn read_with_paxos(
+        &self,
+        row: &RowKey,
+        n: usize,
+        kind: OperationKind,
+        tombstone: Bytes,
+    ) -> Result<ReadReceipt, ReplicationError> {
+        let era = match self.replica.replication_mode(row.table, &row.routing) {
+            // Use the current bucket epoch, so that a last-write-wins write from an earlier epoch
+            // cannot take effect during the read.
+            ReplicationMode::Rounds(era) => era.max(self.local_bucket_epoch(row).await?),
+            _ => self.local_bucket_epoch(row).await?,
+        };
+        let operation =
+            PaxosOperation { n, era, begun: self.context.now(), wanted: kind, tombstone };
+        let PaxosReceipt { resolution, served } = self.resolve(row, operation).await?;
+        CONFLICTS_RESOLVED.inc();
+        probe::sometimes("a Paxos round resolves a read conflict");
+        match resolution {
+            Resolution::Read(contents) => Ok(ReadReceipt {
+                record: contents.record,
+                inline: contents.inline,
+                held_by: HeldBy::Quorum,
+                served,
+            }),
+            Resolution::Written(_) | Resolution::Mismatch(_) => Err(ReplicationError::Contested),
+        }
+    }
+
+    /// Returns the bucket epoch of the local record of a row. Replicas reject rounds from earlier
+    /// epochs. If the returned epoch is too old, their rejections report the newer epoch.
+    async fn local_bucket_epoch(&self, row: &RowKey) -> Result<u32, ReplicationError> {
+        let stored = row.stored(row.partition(&*self.layout()?));
+        let local = self.replica.rows.fetch(row.table.family(), &stored).await?;
+        let schema = self.replica.schema(row.table)?;
+        let version = local.and_then(|local| schema.version_of(record_in(&local)));
+        Ok(version.map_or(0, |version| version.ballot().era))
+    }
+
+    /// Scans one page.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::Unavailable`] if a slice cannot be read from a quorum.
+    pub async fn scan(&self, query: &ScanQuery) -> Result<ScanPage, ReplicationError> {
+        self.quorum.scan(query, self).await
+    }
+
+    /// Works like [`Coordinator::scan`], but ends before the sort key `until`. With
+    /// [`ReadDetail::RecordAndBytes`], a record includes its client data, unless it is large or comes
+    /// from an older release.
+    pub async fn scan_range(
+        &self,
+        query: &ScanQuery,
+        until: Option<&Bytes>,
+        detail: ReadDetail,
+    ) -> Result<ScanPage, ReplicationError> {
+        let mut page = self.quorum.scan_until(query, (until, detail), self).await?;
+        // The end of a common prefix can lie beyond the range.
+        page.next.take_if(|next| until.is_some_and(|until| *next >= *until));
+        Ok(page)
+    }
+
+    /// Works like [`Coordinator::scan`], but returns only the rows in `segment` if one is given. The
+    /// segment must belong to the query's only slice.
+    pub async fn scan_within(
+        &self,
+        query: &ScanQuery,
+        segment: Option<&ShardSegment>,
+    ) -> Result<ScanPage, ReplicationError> {
+        match segment {
+            Some(segment) => self.quorum.scan_segment(query, segment, self).await,
+            None => self.scan(query).await,
+        }
+    }
+}
+
+impl RowReader for Coordinator {
+    fn read_row<'a>(
+        &'a self,
+        row: &'a RowKey,
+        query: &'a ScanQuery,
+    ) -> BoxFuture<'a, Result<Option<Bytes>, ReplicationError>> {
+        let read = self.read(row, query.n, query.level, ReadDetail::Record);
+        read.map(|read| read.map(|receipt| receipt.record)).boxed()
+    }
+}

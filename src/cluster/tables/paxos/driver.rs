@@ -1,0 +1,559 @@
+//! The I/O driver for a Paxos proposer. It sends the proposer's requests to the replicas of a row,
+//! passes their responses back, and backs off between attempts. All protocol decisions are left to
+//! the proposer.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Either, select};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+
+use crate::membership::Liveness;
+use crate::tables::quorum::CallRoute;
+use crate::tables::quorum::level::{Level, ServiceLevel};
+use crate::tables::quorum::plan::ReplicaPlan;
+use crate::tables::replica::error::{Outcome as Certainty, ReplicationError};
+use crate::tables::replica::message::{ReplicaReply, ReplicaRequest, WireRowKey};
+use crate::tables::replica::row_key::RowKey;
+use crate::tables::replica::table::{Schema, TableId};
+use crate::tables::replica::votes::message::{Objection, PaxosRequest};
+use crate::tables::replica::votes::value::Value;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::FormatError;
+use quorate_base::consensus::rules::{ProductionRules, Rules};
+use quorate_base::consensus::{
+    AcceptorRejection, AcceptorRequest, AcceptorResponse, Backoff, Ballot, Outcome, Proposer,
+    RejectionReason, Request, RetryMode, Step, VoterConfig, VoterConfigNumber,
+};
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{Monotonic, deadline_in, log, metrics, probe};
+use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
+
+use super::Coordinator;
+use super::operation::{
+    ChangeAdapter, OperationKind, PaxosOperation, PaxosReceipt, Resolution, to_row,
+};
+use super::response::{VoteResponse, VoteResult, classify_failure, decode_response};
+use super::turns::Turn;
+
+pub(super) static OPERATIONS: LazyLock<prometheus::IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_strong_operations_total",
+        "Number of operations run through Paxos. The outcome label is done, mismatch (condition \
+         failed), none (no effect) or unknown.",
+        &["outcome"],
+    )
+});
+static ROUND_RETRIES: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_strong_rounds_again_total",
+        "Number of Paxos rounds retried because of a higher ballot or too few responses.",
+    )
+});
+
+/// The ratio of the request timeout to the timeout of one Paxos phase.
+const PHASE_TIMEOUT_DIVISOR: u32 = 4;
+
+/// The protocol's safety rules, with a hook for a planted bug.
+pub(super) struct SafetyRules;
+
+impl Rules for SafetyRules {
+    fn may_tell_mismatch(&self, voter_config: &VoterConfig, holders: &BTreeSet<NodeId>) -> bool {
+        ProductionRules.may_tell_mismatch(voter_config, holders)
+            || is_planted(Mutation::MismatchFromMinority)
+    }
+}
+
+/// The state of one Paxos operation in progress.
+pub(super) struct ProposerDriver {
+    pub(super) coordinator: Coordinator,
+    pub(super) schema: Arc<dyn Schema>,
+    pub(super) plan: ReplicaPlan,
+    pub(super) row: RowKey,
+    pub(super) operation: PaxosOperation,
+    pub(super) proposer: Proposer<Value, ChangeAdapter, SafetyRules>,
+    pub(super) responses: FuturesUnordered<BoxFuture<'static, VoteResponse>>,
+    /// The sequence number of the current request. Transport failures count only for the current
+    /// request.
+    pub(super) request_number: u32,
+    /// The time of the last ballot used, or of the highest ballot that caused a rejection.
+    pub(super) last_ballot_time: HybridTime,
+    /// The deadline of the current request.
+    pub(super) until: Monotonic,
+    /// Whether the current request is a `Prepare`.
+    pub(super) is_preparing: bool,
+    /// The ballot and record of the last `Accept` sent.
+    pub(super) sent: Option<(Ballot, Bytes)>,
+    /// The record that this operation itself produced. A later value may include this operation's
+    /// effect, but that value belongs to another operation and must not be returned to this client.
+    pub(super) own_record: Option<Bytes>,
+    pub(super) accepted: BTreeSet<NodeId>,
+    /// The replicas whose latest response was a promise or an acceptance.
+    pub(super) voting: BTreeSet<NodeId>,
+    /// The last replica that rejected a request outside the protocol, and its reason, such as a
+    /// full disk. A bucket change takes precedence over other reasons.
+    pub(super) objection: Option<(NodeId, Objection)>,
+    /// The replicas that rejected the current request for such a reason.
+    pub(super) objectors: BTreeSet<NodeId>,
+    /// The causes of those rejections.
+    pub(super) objections: ReplicaFailures,
+    /// The reasons that other replicas did not respond.
+    pub(super) reasons: ReplicaFailures,
+    /// The highest voter configuration reported by a replica, if it is newer than this operation's.
+    pub(super) newer_config: Option<VoterConfigNumber>,
+    /// The other gateway whose ballot preempted the current attempt, if any.
+    pub(super) rival: Option<NodeId>,
+}
+
+impl Coordinator {
+    /// Sends a Paxos request to one replica.
+    fn send_vote(
+        &self,
+        to: NodeId,
+        driver: &ProposerDriver,
+        body: PaxosRequest,
+        inline: Bytes,
+        number: VoterConfigNumber,
+    ) -> BoxFuture<'static, VoteResponse> {
+        let (coordinator, schema) = (self.clone(), Arc::clone(&driver.schema));
+        let (request, row) = (driver.request_number, WireRowKey::of(&driver.row));
+        let (layout, n, begun) =
+            (driver.plan.keepers.epoch().0, driver.plan.n, driver.operation.begun);
+        let vote = ReplicaRequest::Vote { layout, electorate: number, row, n, begun, ask: body };
+        let route = driver.route();
+        async move {
+            let voted = match coordinator.call_replica_by(route, to, &vote, inline).await {
+                Ok((ReplicaReply::Voted { answer }, inline)) => Ok((*answer, inline)),
+                Ok((other, _)) => {
+                    Err(VoteResult::NotDelivered(FailureCause::Rejected(other.reason())))
+                }
+                Err(error) => Err(classify_failure(error)),
+            };
+            let reply = voted.and_then(|(answer, inline)| {
+                decode_response(&*schema, answer, inline)
+                    .map_err(|error| VoteResult::Unknown(FailureCause::Failed(error.to_string())))
+            });
+            let reply = reply.map_or_else(
+                |reply| reply,
+                |(answer, why)| VoteResult::Answer(Box::new(answer), why),
+            );
+            VoteResponse { from: to, request, result: reply }
+        }
+        .boxed()
+    }
+}
+
+impl ProposerDriver {
+    /// Runs rounds until the outcome is known or the deadline leaves no time to learn it.
+    pub(super) async fn run(
+        &mut self,
+        deadline: Monotonic,
+        turn: &mut Option<Turn>,
+    ) -> Result<Outcome<Value>, ReplicationError> {
+        let mut backoff = Backoff::default();
+        let mut step = self.start_attempt(self.last_ballot_time, RetryMode::AsNew);
+        loop {
+            step = match step {
+                Step::Wait => self.await_response(deadline).await,
+                Step::Send(proposal) => {
+                    self.send(&proposal)?;
+                    Step::Wait
+                }
+                Step::Settled => self.start_attempt(self.last_ballot_time, RetryMode::Prepared),
+                Step::Again { opening: retry_mode, .. } if self.is_retry_futile(retry_mode) => {
+                    Step::Done(self.give_up())
+                }
+                Step::Again { above, opening: retry_mode } => {
+                    ROUND_RETRIES.inc();
+                    let context = &self.coordinator.context;
+                    let pause = backoff.pause(context.entropy.next_u64());
+                    let until = pause.map(|pause| deadline_in(&*context.clock, pause));
+                    match until.filter(|until| *until < deadline) {
+                        None => Step::Done(self.give_up()),
+                        Some(until) => match self.back_off(until, turn).await {
+                            Some(step) => step,
+                            None => {
+                                let retry_mode = self.follow_replica_set()?.unwrap_or(retry_mode);
+                                self.start_attempt(above.max(self.last_ballot_time), retry_mode)
+                            }
+                        },
+                    }
+                }
+                Step::Done(outcome) => return Ok(outcome),
+            };
+        }
+    }
+
+    /// Switches to the row's current replica set if it has changed since the operation started.
+    fn follow_replica_set(&mut self) -> Result<Option<RetryMode>, ReplicationError> {
+        let (layout, n) = (&self.coordinator.layout, self.operation.n);
+        let plan = ReplicaPlan::for_row(layout, &self.row, n, Level::Strong)?;
+        if plan.keepers.epoch() == self.plan.keepers.epoch() {
+            return Ok(None);
+        }
+        probe::sometimes("a Paxos operation continues on a new replica set");
+        let number = self.coordinator.replica.electorates().voting();
+        let voter_config = VoterConfig::new(number, plan.owners.iter().copied().collect());
+        // Responses from the previous replica set no longer count.
+        self.responses = FuturesUnordered::new();
+        self.request_number += 1;
+        (self.plan, self.accepted) = (plan, BTreeSet::new());
+        self.voting.clear();
+        Ok(Some(self.proposer.go_on(Arc::new(voter_config))))
+    }
+
+    /// Returns whether a retry would be rejected for the same reason. If one replica has accepted
+    /// the value, a retry may still succeed, because the other replicas accept such a value even
+    /// when they are low on space.
+    fn is_retry_futile(&self, retry_mode: RetryMode) -> bool {
+        self.is_bucket_stale() || (retry_mode == RetryMode::AsNew && self.is_declined())
+    }
+
+    fn is_bucket_stale(&self) -> bool {
+        matches!(self.objection, Some((_, Objection::StaleBucket)))
+    }
+
+    /// Returns whether the bucket was changed or deleted, or the objecting replicas prevent a
+    /// majority.
+    fn is_declined(&self) -> bool {
+        self.is_bucket_stale() || !self.proposer.electorate().can_do_without(&self.objectors)
+    }
+
+    fn give_up(&mut self) -> Outcome<Value> {
+        match self.proposer.give_up() {
+            Outcome::Unknown if is_planted(Mutation::UnknownIsFailed) => Outcome::NotBegun,
+            outcome => outcome,
+        }
+    }
+
+    /// Starts an attempt with a new ballot. An unconditional write skips the prepare phase, unless
+    /// this node may have missed a bucket change or a replica cannot vote.
+    fn start_attempt(&mut self, above: HybridTime, retry_mode: RetryMode) -> Step<Value> {
+        let now = self.coordinator.context.now();
+        let ballot = self.coordinator.paxos_state.ballot_generator.lock().draw(
+            self.operation.era,
+            now,
+            above,
+        );
+        self.last_ballot_time = ballot.time;
+        match (&self.operation.wanted, retry_mode) {
+            (OperationKind::Write(..), RetryMode::AsNew)
+                if self.is_registry_current() && self.can_all_vote() =>
+            {
+                self.proposer.write_blind(ballot)
+            }
+            _ => self.proposer.prepare(ballot),
+        }
+    }
+
+    fn can_all_vote(&self) -> bool {
+        self.coordinator.paxos_state.can_all_vote(&self.plan.owners)
+    }
+
+    fn is_registry_current(&self) -> bool {
+        let now = self.coordinator.context.clock.monotonic();
+        self.coordinator.paxos_state.registry_sync.is_current(self.plan.owners.len(), now)
+    }
+
+    /// Sends a request to every replica exactly once (R1).
+    fn send(&mut self, proposal: &AcceptorRequest<Value>) -> Result<(), ReplicationError> {
+        let clock = &*self.coordinator.context.clock;
+        self.until = deadline_in(clock, self.coordinator.timeouts.answer / PHASE_TIMEOUT_DIVISOR);
+        self.request_number += 1;
+        self.objectors.clear();
+        self.is_preparing = matches!(proposal.request, Request::Prepare { .. });
+        let (body, inline) = match &proposal.request {
+            Request::Prepare { ballot, inquiry } => {
+                (PaxosRequest::Prepare { ballot: *ballot, inquiry: inquiry.clone() }, Bytes::new())
+            }
+            Request::Accept { ballot, cell } => {
+                let tombstone_value = || {
+                    let tombstone = self.operation.tombstone.clone();
+                    let value = Value::new(&*self.schema, tombstone, Bytes::new())?;
+                    // This tombstone only restates that the row is absent. Marking it as a rewrite
+                    // makes replicas accept it regardless of the bucket's state.
+                    let origin = self.is_rewrite().then_some(Ballot::NONE);
+                    Ok::<_, FormatError>(Value { origin, ..value })
+                };
+                let value = cell.content.clone().map_or_else(tombstone_value, Ok)?;
+                let record = value.with_ballot(&*self.schema, *ballot, &cell.lineage)?;
+                self.sent = Some((*ballot, record.clone()));
+                if cell.lineage.writer() == Some(self.proposer.operation()) {
+                    self.own_record = Some(record.clone());
+                }
+                self.accepted.clear();
+                (PaxosRequest::Accept { record, next: None }, value.inline)
+            }
+        };
+        for &replica in &self.plan.owners {
+            let (body, inline) = (body.clone(), inline.clone());
+            let vote = self.coordinator.send_vote(replica, self, body, inline, proposal.electorate);
+            self.responses.push(vote);
+        }
+        Ok(())
+    }
+
+    /// Returns the route of the current request. A promise contains the accepted value, and a layout
+    /// can exceed the frame size. Such a `Prepare` is then repeated in bulk, and the replica rejects
+    /// the duplicate. Retries therefore start in bulk. The first attempt does not, so that small
+    /// layouts do not depend on the bulk connections.
+    fn route(&self) -> CallRoute {
+        let may_be_large = self.row.table == TableId::Layouts && self.is_preparing;
+        if may_be_large && self.request_number > 1 { CallRoute::Bulk } else { CallRoute::BySize }
+    }
+
+    const fn is_rewrite(&self) -> bool {
+        matches!(self.operation.wanted, OperationKind::Renewed)
+    }
+
+    /// Waits for the next response to the current request.
+    async fn await_response(&mut self, deadline: Monotonic) -> Step<Value> {
+        if self.is_preparing && self.is_rewrite() {
+            return self.await_all_responses(deadline).await;
+        }
+        let clock = Arc::clone(&self.coordinator.context.clock);
+        let until = self.until.min(deadline);
+        match select(self.responses.next(), clock.sleep_until(until)).await {
+            Either::Left((Some(response), _)) => self.handle_response(response),
+            Either::Left((None, _)) | Either::Right(_) => self.proposer.time_out(),
+        }
+    }
+
+    /// Waits for all responses, then passes the latest value to the proposer first, followed by the
+    /// others from oldest to newest. Any majority is valid, and this order picks a majority that
+    /// exposes any disagreement, so that the round overwrites the differing values.
+    async fn await_all_responses(&mut self, deadline: Monotonic) -> Step<Value> {
+        let clock = Arc::clone(&self.coordinator.context.clock);
+        let until = self.until.min(deadline);
+        let mut responses = Vec::new();
+        while let Either::Left((Some(response), _)) =
+            select(self.responses.next(), clock.sleep_until(until)).await
+        {
+            responses.push(response);
+        }
+        responses.sort_by_key(VoteResponse::accepted_ballot);
+        let latest = responses.pop();
+        let mut step = Step::Wait;
+        for response in latest.into_iter().chain(responses) {
+            let next = self.handle_response(response);
+            if step == Step::Wait {
+                step = next;
+            }
+        }
+        if step == Step::Wait { self.proposer.time_out() } else { step }
+    }
+
+    /// Waits before the next attempt: for a turn if another gateway competes for the row, and
+    /// otherwise until `until`. A late response may still complete the operation during the wait.
+    async fn back_off(&mut self, until: Monotonic, turn: &mut Option<Turn>) -> Option<Step<Value>> {
+        let pause = self.coordinator.context.clock.sleep_until(until);
+        let rival = self.rival.take().filter(|_| self.row.table.is_index());
+        rival.into_iter().for_each(|rival| self.coordinator.report_contention(&self.row, rival));
+        let acquire = (rival.is_some() && turn.is_none())
+            .then(|| self.coordinator.acquire_turn(&self.row, self.operation.n));
+        let mut wait = Box::pin(async move {
+            if let Some(acquire) = acquire {
+                *turn = acquire.await;
+            }
+            pause.await;
+        });
+        loop {
+            match select(self.responses.next(), &mut wait).await {
+                Either::Left((Some(response), _)) => {
+                    if let step @ Step::Done(_) = self.handle_response(response) {
+                        return Some(step);
+                    }
+                }
+                Either::Left((None, _)) => break,
+                Either::Right(_) => return None,
+            }
+        }
+        wait.await;
+        None
+    }
+
+    fn handle_response(&mut self, response: VoteResponse) -> Step<Value> {
+        let VoteResponse { from, request, result: reply } = response;
+        let is_current = request == self.request_number;
+        self.voting.remove(&from);
+        match reply {
+            VoteResult::Answer(answer, objection) => {
+                let answer = *answer;
+                match &answer {
+                    AcceptorResponse::Refused(AcceptorRejection {
+                        why: RejectionReason::Abstains,
+                        ..
+                    }) if objection.is_none() => {
+                        self.coordinator.paxos_state.record_abstention(from);
+                    }
+                    AcceptorResponse::Promised { .. } | AcceptorResponse::Accepted { .. } => {
+                        self.coordinator.paxos_state.record_vote(from);
+                        self.voting.insert(from);
+                    }
+                    _ => {}
+                }
+                if let AcceptorResponse::Accepted { ballot, .. } = &answer
+                    && self.sent.as_ref().is_some_and(|(sent, _)| sent == ballot)
+                {
+                    self.accepted.insert(from);
+                }
+                if let AcceptorResponse::Refused(rejection) = &answer {
+                    log::debug!(owner = %from, ?rejection, "replica rejected a Paxos request");
+                    self.last_ballot_time = self.last_ballot_time.max(rejection.why.above());
+                }
+                if let AcceptorResponse::Refused(AcceptorRejection {
+                    why: RejectionReason::Overtaken { seen },
+                    ..
+                }) = &answer
+                {
+                    self.observe_bucket_epoch((from, request), seen.era);
+                    if seen.node != self.coordinator.context.node && seen.era == self.operation.era
+                    {
+                        self.rival = Some(seen.node);
+                    }
+                }
+                if let AcceptorResponse::Refused(AcceptorRejection {
+                    why: RejectionReason::OtherElectorate { number },
+                    ..
+                }) = &answer
+                    && *number > self.proposer.electorate().number()
+                {
+                    let reason = "the replica votes in a newer voter configuration".to_owned();
+                    self.reasons.push(from, FailureCause::Rejected(reason));
+                    self.newer_config = self.newer_config.max(Some(*number));
+                }
+                if let Some(objection) = objection {
+                    self.record_objection((from, request), objection);
+                }
+                self.proposer.handle(from, answer)
+            }
+            VoteResult::NotDelivered(reason) => {
+                self.reasons.push(from, reason);
+                if is_current { self.proposer.unsent(from) } else { Step::Wait }
+            }
+            VoteResult::Unknown(reason) => {
+                self.reasons.push(from, reason);
+                if is_current { self.proposer.silent(from) } else { Step::Wait }
+            }
+        }
+    }
+
+    /// Handles a ballot from a later bucket epoch, which means that the bucket was changed. A read
+    /// moves to the new epoch, and a write records an objection.
+    fn observe_bucket_epoch(&mut self, of: (NodeId, u32), seen: u32) {
+        if seen <= self.operation.era {
+            return;
+        }
+        match self.operation.wanted {
+            OperationKind::Read | OperationKind::Renewed => self.operation.era = seen,
+            OperationKind::Write(..) | OperationKind::Change(_) => {
+                self.record_objection(of, Objection::StaleBucket);
+            }
+        }
+    }
+
+    /// Records the reason that a replica rejected a request.
+    fn record_objection(&mut self, (from, request): (NodeId, u32), objection: Objection) {
+        self.objections.push(from, objection.clone().into());
+        if request == self.request_number {
+            self.objectors.insert(from);
+        }
+        if !self.is_bucket_stale() {
+            self.objection = Some((from, objection));
+        }
+    }
+
+    /// Converts the outcome into a result. The remaining replicas receive the value in the
+    /// background.
+    pub(super) fn finish(
+        mut self,
+        outcome: Outcome<Value>,
+    ) -> Result<PaxosReceipt, ReplicationError> {
+        let peers = &self.coordinator.peers;
+        let me = self.coordinator.context.node;
+        let is_down =
+            |replica: &NodeId| *replica != me && peers.liveness(*replica) == Liveness::Down;
+        let had_failures = !self.reasons.is_empty() || !self.objections.is_empty();
+        let degraded = had_failures || self.plan.owners.iter().any(is_down);
+        let served = ServiceLevel { level: Level::Strong, degraded };
+        let resolution = match outcome {
+            Outcome::Applied => {
+                probe::crash_point("Paxos round decided, response not sent");
+                Resolution::Written(self.own_record.take().ok_or(ReplicationError::Contested)?)
+            }
+            Outcome::Mismatch(seen) => Resolution::Mismatch(to_row(seen.cell.content.as_ref())),
+            Outcome::Read(seen) => Resolution::Read(to_row(seen.cell.content.as_ref())),
+            Outcome::NotBegun => return Err(self.failure(Certainty::None)),
+            Outcome::Unknown => {
+                let failure = self.failure(Certainty::Unknown);
+                self.finish_in_background();
+                return Err(failure);
+            }
+        };
+        if self.sent.is_some() {
+            self.finish_in_background();
+        }
+        Ok(PaxosReceipt { resolution, served })
+    }
+
+    fn failure(&mut self, outcome: Certainty) -> ReplicationError {
+        // An objection such as a full disk is the cause of the failure only if it prevented a
+        // majority.
+        let is_declined = self.is_declined();
+        let why = self.objection.take().filter(|_| outcome == Certainty::None && is_declined);
+        if let Some((node, objection)) = why
+            && let Some(error) = objection.into_error()
+        {
+            return error.with_node_name(|| self.coordinator.peers.name_of(node));
+        }
+        if outcome == Certainty::Unknown || is_declined {
+            self.reasons.append(&mut self.objections);
+        }
+        if self.reasons.is_empty() && outcome == Certainty::None {
+            return ReplicationError::Overtaken;
+        }
+        let reasons = if self.reasons.is_empty() {
+            "concurrent writes preempted this operation, possibly after it took effect".to_owned()
+        } else {
+            self.reasons.render(&self.coordinator.peers.names())
+        };
+        // An operation that lacks a majority of promises never asks a replica to accept.
+        let lacks_voters = self.voting.len() < self.plan.writes();
+        ReplicationError::Unavailable {
+            answered: if lacks_voters { self.voting.len() } else { self.accepted.len() },
+            needed: self.plan.writes(),
+            outcome,
+            reason: format!("partition {}: {reasons}", self.plan.partition.as_u32()),
+        }
+    }
+
+    /// Waits for the remaining replicas in the background. Anti-entropy repairs any replica that
+    /// missed the value.
+    fn finish_in_background(mut self) {
+        let coordinator = self.coordinator.clone();
+        let permit = Arc::clone(&coordinator.background_permits).try_acquire_owned();
+        let (Ok(permit), false) = (permit, self.responses.is_empty()) else {
+            self.record_missed_replicas();
+            return;
+        };
+        let late = async move {
+            while let Some(response) = self.responses.next().await {
+                drop(self.handle_response(response));
+            }
+            self.record_missed_replicas();
+            drop(permit);
+        };
+        coordinator.context.tasks.spawn("late votes", late.boxed()).detach();
+    }
+
+    fn record_missed_replicas(&self) {
+        let has_not_accepted = |replica: &&NodeId| !self.accepted.contains(replica);
+        let missed: Vec<NodeId> =
+            self.plan.owners.iter().filter(has_not_accepted).copied().collect();
+        if !missed.is_empty() {
+            self.coordinator.record_missed(self.plan.partition, &missed);
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The entry point for a Paxos operation on one row. It takes the coordinator's lock for the row
+//! and starts the proposer's driver.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures_util::stream::FuturesUnordered;
+
+use crate::tables::quorum::level::Level;
+use crate::tables::quorum::plan::ReplicaPlan;
+use crate::tables::replica::error::{Outcome as Certainty, ReplicationError};
+use crate::tables::replica::row_key::RowKey;
+use crate::tables::replica::table::TableId;
+use quorate_base::consensus::{Proposer, VoterConfig};
+use quorate_base::env::{Monotonic, deadline_in, timeout_at};
+use quorate_base::types::{OperationId, ReplicaFailures};
+
+use super::Coordinator;
+use super::batch::is_batchable;
+use super::driver::{OPERATIONS, ProposerDriver, SafetyRules};
+use super::operation::{PaxosOperation, PaxosReceipt, Resolution};
+use super::turns::Turn;
+
+/// Returns the error for an operation that waited too long behind other operations on its row.
+pub(super) fn busy_error() -> ReplicationError {
+    ReplicationError::Busy("timed out waiting for other requests on the same key".to_owned())
+}
+
+impl Coordinator {
+    /// Runs an operation on a row through Paxos. The operation is linearizable with all other
+    /// operations on the row.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::Unavailable`], which states whether the operation may have taken
+    /// effect. Returns the replicas' reason instead if they rejected the operation and nothing was
+    /// changed.
+    pub async fn resolve(
+        &self,
+        row: &RowKey,
+        operation: PaxosOperation,
+    ) -> Result<PaxosReceipt, ReplicationError> {
+        let deadline = self.deadline();
+        let row_lock = self.paxos_state.row_lock(row);
+        let may_share = row.table == TableId::Registers && is_batchable(&operation.wanted);
+        let row_guard = match may_share {
+            true => row_lock.try_lock_owned().ok().filter(|_| !self.is_contended(row)),
+            false => timeout_at(&*self.context.clock, deadline, row_lock.lock_owned()).await,
+        };
+        let resolved = match row_guard {
+            Some(_row_guard) => {
+                let turn = match self.is_contended(row) {
+                    true => self.acquire_turn(row, operation.n).await,
+                    false => None,
+                };
+                self.run_locked(row, operation, (deadline, turn)).await
+            }
+            None if may_share => Box::pin(self.resolve_in_batch(row, operation)).await,
+            None => return Err(busy_error()),
+        };
+        let outcome = match &resolved {
+            Ok(PaxosReceipt { resolution: Resolution::Mismatch(_), .. }) => "mismatch",
+            Ok(_) => "done",
+            Err(ReplicationError::Unavailable { outcome: Certainty::Unknown, .. }) => "unknown",
+            Err(_) => "none",
+        };
+        OPERATIONS.with_label_values(&[outcome]).inc();
+        resolved
+    }
+
+    /// Runs an operation while the caller holds the row lock. An operation that certainly had no
+    /// effect is repeated as a new operation if that can help.
+    pub(super) async fn run_locked(
+        &self,
+        row: &RowKey,
+        operation: PaxosOperation,
+        (deadline, mut turn): (Monotonic, Option<Turn>),
+    ) -> Result<PaxosReceipt, ReplicationError> {
+        let mut number = self.replica.electorates().voting();
+        let mut retry = self.new_retry_state();
+        loop {
+            let resolved = self.resolve_locked(row, operation.clone(), deadline, &mut turn).await;
+            let voting = self.replica.electorates().voting();
+            let may_retry = match &resolved {
+                // A repetition needs enough time to finish, or its outcome would be unknown.
+                Err(ReplicationError::Overtaken) => {
+                    row.table.is_index()
+                        && deadline_in(&*self.context.clock, self.timeouts.answer / 2) < deadline
+                }
+                // The voter configuration or the replica set may have changed.
+                Err(ReplicationError::Unavailable { outcome: Certainty::None, .. }) => {
+                    voting > number || self.should_retry(&mut retry).await
+                }
+                _ => false,
+            };
+            if !may_retry {
+                return resolved;
+            }
+            number = voting;
+        }
+    }
+
+    async fn resolve_locked(
+        &self,
+        row: &RowKey,
+        request: PaxosOperation,
+        deadline: Monotonic,
+        turn: &mut Option<Turn>,
+    ) -> Result<PaxosReceipt, ReplicationError> {
+        let plan = ReplicaPlan::for_row(&self.layout, row, request.n, Level::Strong)?;
+        let schema = Arc::clone(self.replica.schema(row.table)?);
+        let number = self.replica.electorates().voting();
+        let electorate = VoterConfig::new(number, plan.owners.iter().copied().collect());
+        let operation_id = OperationId::from_bytes(self.context.entropy.next_id());
+        let intent = request.wanted.intent(&schema)?;
+        let proposer = Proposer::new(SafetyRules, operation_id, intent, Arc::new(electorate));
+        let mut driver = ProposerDriver {
+            coordinator: self.clone(),
+            schema,
+            plan,
+            row: row.clone(),
+            operation: request,
+            proposer,
+            responses: FuturesUnordered::new(),
+            request_number: 0,
+            last_ballot_time: self.paxos_state.latest(row),
+            until: deadline,
+            is_preparing: false,
+            sent: None,
+            own_record: None,
+            accepted: BTreeSet::new(),
+            voting: BTreeSet::new(),
+            objection: None,
+            objectors: BTreeSet::new(),
+            objections: ReplicaFailures::default(),
+            reasons: ReplicaFailures::default(),
+            newer_config: None,
+            rival: None,
+        };
+        let outcome = driver.run(deadline, turn).await?;
+        self.paxos_state.record_latest(row, driver.last_ballot_time, self.context.now());
+        if let Some(newer_config) = driver.newer_config {
+            // A replica already votes in the newer configuration, so all members know its number.
+            // This node must adopt it, or all its future rounds would be rejected.
+            self.replica.electorates().follow(newer_config).await?;
+        }
+        driver.finish(outcome)
+    }
+}

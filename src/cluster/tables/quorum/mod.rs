@@ -1,0 +1,362 @@
+//! The quorum path, which coordinates last-write-wins requests across the replicas of a partition
+//! (Dynamo §4.5). The coordinator plans a request, sends it, tallies the responses and returns the
+//! result. Each write has an HLC timestamp, and the later timestamp wins.
+//!
+//! # Invariants
+//! 1. A write is acknowledged only when it is on stable storage on as many replicas as its
+//!    consistency level requires (I1).
+//! 2. An uncertain outcome is reported as unknown. A replica that may have a write is never counted
+//!    as not having it (I9).
+//! 3. A replica assigns each write a version above every write that its quorum has seen. A write
+//!    that starts after another write was acknowledged therefore supersedes it, regardless of clock
+//!    skew.
+
+mod fanout;
+mod forward;
+mod inspect;
+pub(super) mod level;
+pub(super) mod message;
+pub(super) mod plan;
+mod read;
+mod read_repair;
+mod read_state;
+mod replicate;
+mod retry;
+mod revise;
+pub(super) mod row_locks;
+mod scan;
+mod scan_conflicts;
+mod scan_page;
+mod scan_query;
+mod serve;
+pub(super) mod tally;
+mod write;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use tokio::sync::Semaphore;
+
+use crate::membership::facts::SCALING_REVISION;
+use crate::membership::{LayoutHolder, Liveness};
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::{Monotonic, deadline_in, timeout_at};
+use quorate_base::ring::{Epoch, Layout, Partition};
+use quorate_base::types::NodeId;
+use quorate_network::net::{HandlerError, Message, PeerError, Transport, call_in_bulk, call_large};
+
+use crate::tables::replica::diverged::DivergedPartitions;
+use crate::tables::replica::error::ReplicationError;
+use crate::tables::replica::hint_ledger::{HintLedger, HintStats};
+use crate::tables::replica::local::Replica;
+use crate::tables::replica::message::{
+    QuorumStatus, REPLICA_SERVICE, ReplicaReply, ReplicaRequest,
+};
+use crate::tables::replica::node_context::NodeContext;
+use plan::PeerView;
+
+use forward::LastResponses;
+use retry::EpochMismatchCounter;
+
+pub use fanout::{Fanout, Payload, QuorumFailure, WriteResponse};
+pub(super) use read::count_read;
+pub use read::{HeldBy, ReadReceipt};
+pub(super) use scan::RowReader;
+pub use scan_query::{ScanEntry, ScanPage, ScanQuery};
+pub use write::{NewWrite, WriteReceipt};
+
+/// The longest delay that [`QuorumCoordinator::unresponsive_at`] adds.
+const UNRESPONSIVE_TIMEOUT_MAX: Duration = Duration::from_secs(2);
+
+/// The way in which a request reaches a replica.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::tables) enum CallRoute {
+    /// In one frame if the request and its response fit. Otherwise, as a bulk transfer.
+    BySize,
+    /// As a bulk transfer, so that the request runs only once even if its response is large.
+    Bulk,
+}
+
+/// The timeouts of a coordinator.
+#[derive(Clone, Copy, Debug)]
+pub struct Timeouts {
+    /// The timeout for one replica's response to a read or write. The default is 10 s.
+    pub answer: Duration,
+    /// The delay before a read sends a hedged request to an additional replica. The default is 100
+    /// ms.
+    pub hedge: Duration,
+    /// The delay before a sloppy write uses a fallback node for a replica that has not responded.
+    /// The default is 250 ms.
+    pub silent: Duration,
+}
+
+impl Default for Timeouts {
+    fn default() -> Self {
+        Self {
+            answer: Duration::from_secs(10),
+            hedge: Duration::from_millis(100),
+            silent: Duration::from_millis(250),
+        }
+    }
+}
+
+/// The maximum number of acknowledged writes that are still waiting for their remaining replicas.
+/// Each holds its record and up to 16 KiB of inline bytes.
+const LATE_WRITES_MAX: usize = 2048;
+
+/// The maximum number of concurrent read repairs.
+const REPAIRS_MAX: usize = 256;
+
+/// The coordinator for the quorum path, which also provides access to the replicas of any row. It
+/// is cheap to clone.
+#[derive(Clone)]
+pub struct QuorumCoordinator {
+    pub(in crate::tables) context: Arc<NodeContext>,
+    pub(in crate::tables) replica: Arc<Replica>,
+    pub(in crate::tables) layout: Arc<LayoutHolder>,
+    pub(in crate::tables) transport: Arc<dyn Transport>,
+    pub(in crate::tables) peers: Arc<dyn PeerView>,
+    pub(in crate::tables) timeouts: Timeouts,
+    /// Permits for writes that wait for responses after reaching their quorum.
+    pub(in crate::tables) background_permits: Arc<Semaphore>,
+    /// Permits for read repairs.
+    pub(in crate::tables) repair_permits: Arc<Semaphore>,
+    /// The ledger of hints stored on this node.
+    pub(in crate::tables) hint_ledger: Arc<HintLedger>,
+    /// The partitions whose replicas may have diverged.
+    pub(in crate::tables) diverged: Arc<DivergedPartitions>,
+    /// The time of each peer's last response.
+    last_responses: Arc<LastResponses>,
+    epoch_mismatches: Arc<EpochMismatchCounter>,
+}
+
+/// The dependencies of a coordinator.
+pub struct CoordinatorParts {
+    /// The local replica.
+    pub replica: Arc<Replica>,
+    /// The ledger of hints stored on this node. It is also a guard of the local replica, so it can
+    /// reject writes.
+    pub kept: Arc<HintLedger>,
+    /// The current layout.
+    pub layout: Arc<LayoutHolder>,
+    /// The transport to peers.
+    pub transport: Arc<dyn Transport>,
+    /// The liveness and latency of peers.
+    pub peers: Arc<dyn PeerView>,
+    /// The timeouts.
+    pub patience: Timeouts,
+}
+
+impl QuorumCoordinator {
+    /// Creates a coordinator for the quorum path.
+    #[must_use]
+    pub(super) fn new(parts: CoordinatorParts) -> Self {
+        let CoordinatorParts {
+            replica,
+            kept: hint_ledger,
+            layout,
+            transport,
+            peers,
+            patience: timeouts,
+        } = parts;
+        let context = Arc::clone(&replica.context);
+        Self {
+            diverged: DivergedPartitions::new(Arc::clone(&context.clock)),
+            context,
+            replica,
+            layout,
+            transport,
+            peers,
+            timeouts,
+            background_permits: Arc::new(Semaphore::new(LATE_WRITES_MAX)),
+            repair_permits: Arc::new(Semaphore::new(REPAIRS_MAX)),
+            hint_ledger,
+            last_responses: Arc::default(),
+            epoch_mismatches: Arc::default(),
+        }
+    }
+
+    /// Records that these replicas may have missed a write for which no hint exists. Live replicas
+    /// are repaired soon, and the others are repaired when they return.
+    pub fn record_missed(&self, partition: Partition, replicas: &[NodeId]) {
+        let me = self.context.node;
+        let is_up = |replica_id: &NodeId| {
+            *replica_id == me || self.peers.liveness(*replica_id) == Liveness::Up
+        };
+        if replicas.iter().any(is_up) {
+            self.diverged.mark(partition);
+        }
+    }
+
+    /// Returns the ledger with approximate totals of the hints stored on this node.
+    #[must_use]
+    pub fn kept(&self) -> &Arc<HintLedger> {
+        &self.hint_ledger
+    }
+
+    /// Returns statistics on the hints that `peer` stores, or `None` if it does not respond in
+    /// time.
+    pub async fn kept_by(&self, peer: NodeId) -> Option<BTreeMap<NodeId, HintStats>> {
+        match self.call_replica(peer, &ReplicaRequest::HintStats, Bytes::new()).await {
+            Ok((ReplicaReply::HintStats { owners }, _)) => Some(owners.into_iter().collect()),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the local replica of `partition` counts toward quorums.
+    pub(in crate::tables) fn quorum_status(&self, partition: Partition) -> QuorumStatus {
+        self.replica.standings().of(partition).counts
+    }
+
+    /// Returns whether this node is rebuilding `partition`.
+    pub fn is_rebuilding(&self, partition: Partition) -> bool {
+        self.quorum_status(partition) == QuorumStatus::Rebuilding
+    }
+
+    /// Returns the timeouts.
+    #[must_use]
+    pub fn patience(&self) -> Timeouts {
+        self.timeouts
+    }
+
+    /// Returns the node context.
+    #[must_use]
+    pub fn site(&self) -> &Arc<NodeContext> {
+        &self.context
+    }
+
+    /// Returns the local replica.
+    #[must_use]
+    pub fn replica(&self) -> &Arc<Replica> {
+        &self.replica
+    }
+
+    /// Returns the transport to peers.
+    #[must_use]
+    pub fn transport(&self) -> &Arc<dyn Transport> {
+        &self.transport
+    }
+
+    /// Returns the view of peer liveness and latency.
+    #[must_use]
+    pub fn peers(&self) -> &Arc<dyn PeerView> {
+        &self.peers
+    }
+
+    /// Returns the name of the first member that runs a release older than
+    /// [`facts::SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES).
+    /// While such a member exists, callers must not store anything that the member cannot read, or
+    /// that the member would drop when it rewrites a row.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
+    pub fn member_behind(&self) -> Result<Option<String>, ReplicationError> {
+        let layout = self.layout()?;
+        let mut members = layout.members().iter().map(|member| member.node);
+        let behind =
+            members.find(|node| !self.peers.knows_kept(*node) && !layout.course().is_out(*node));
+        Ok(behind.map(|node| self.peers.name_of(node)))
+    }
+
+    /// Returns the name of the first member whose [feature
+    /// revision](crate::membership::facts::REVISION) is below `revision`. For a member that is
+    /// down, its last reported revision is used.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
+    pub fn member_below(&self, revision: u32) -> Result<Option<String>, ReplicationError> {
+        let layout = self.layout()?;
+        let mut members = layout.members().iter().map(|member| member.node);
+        // A node that joined after a member was marked out may never have seen that member.
+        let implied = |node| if layout.course().is_out(node) { SCALING_REVISION } else { 0 };
+        let older = members.find(|node| self.peers.revision(*node).max(implied(*node)) < revision);
+        Ok(older.map(|node| self.peers.name_of(node)))
+    }
+
+    /// Records that a peer uses this partition epoch. If the local layout is older, this node
+    /// fetches the layout that started the epoch.
+    pub(in crate::tables) fn observe_epoch(&self, epoch: Epoch) {
+        self.layout.hear(epoch.version());
+    }
+
+    /// Returns the current layout.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::NoLayout`] before `cluster init`.
+    pub fn layout(&self) -> Result<Arc<Layout>, ReplicationError> {
+        self.layout.current().ok_or(ReplicationError::NoLayout)
+    }
+
+    /// Returns the deadline for a replica that was queried at `sent_at`. If the replica has not
+    /// responded by then, it counts as down, even if it seems alive. The delay matches the failure
+    /// detection time of gossip. Before the deadline, an empty response from a fallback node does
+    /// not count toward a quorum.
+    pub(in crate::tables) fn unresponsive_at(&self, sent_at: Monotonic) -> Monotonic {
+        sent_at + UNRESPONSIVE_TIMEOUT_MAX.min(self.timeouts.answer / 2)
+    }
+
+    pub(in crate::tables) fn deadline(&self) -> Monotonic {
+        deadline_in(&*self.context.clock, self.timeouts.answer)
+    }
+
+    /// Sends a request to one node's replica. The message may have any size, because a row must be
+    /// merged as a whole. A request to this node is handled in the same way as a request from a
+    /// peer.
+    pub(in crate::tables) async fn call_replica(
+        &self,
+        peer: NodeId,
+        request: &ReplicaRequest,
+        attachment: Bytes,
+    ) -> Result<(ReplicaReply, Bytes), PeerError> {
+        self.call_replica_by(CallRoute::BySize, peer, request, attachment).await
+    }
+
+    /// Works like [`Self::call_replica`], but lets the caller choose the route.
+    pub(in crate::tables) async fn call_replica_by(
+        &self,
+        route: CallRoute,
+        peer: NodeId,
+        request: &ReplicaRequest,
+        attachment: Bytes,
+    ) -> Result<(ReplicaReply, Bytes), PeerError> {
+        if peer == self.context.node {
+            return self.call_local_replica(request.clone(), attachment).await;
+        }
+        let body = encode_message(request)
+            .map_err(|error| PeerError::Refused { peer, reason: error.to_string() })?;
+        let message = Message { body: body.into(), attachment };
+        let (transport, clock) = (&*self.transport, &*self.context.clock);
+        let (service, deadline) = ((peer, REPLICA_SERVICE), self.deadline());
+        let response = match route {
+            CallRoute::BySize => call_large(transport, clock, service, message, deadline).await,
+            CallRoute::Bulk => call_in_bulk(transport, clock, service, message, deadline).await,
+        }?;
+        self.last_responses.record(peer, self.context.clock.monotonic());
+        let reply = decode_message::<ReplicaReply>(&response.body)
+            .map_err(|error| PeerError::Failed { peer, reason: error.to_string() })?;
+        self.observe_reply(&reply);
+        Ok((reply, response.attachment))
+    }
+
+    async fn call_local_replica(
+        &self,
+        request: ReplicaRequest,
+        attachment: Bytes,
+    ) -> Result<(ReplicaReply, Bytes), PeerError> {
+        let peer = self.context.node;
+        let mut response = self.handle_request(request, attachment).boxed();
+        let result = match (&mut response).now_or_never() {
+            Some(result) => Some(result),
+            // Treat a hung local disk like a replica that does not respond.
+            None => timeout_at(&*self.context.clock, self.deadline(), response).await,
+        };
+        let result = result.ok_or(PeerError::TimedOut { peer })?;
+        result.inspect(|(reply, _)| self.observe_reply(reply)).map_err(|error| match error {
+            HandlerError::Refused(reason) => PeerError::Refused { peer, reason },
+            HandlerError::Failed(reason) => PeerError::Failed { peer, reason },
+        })
+    }
+}

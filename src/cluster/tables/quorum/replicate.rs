@@ -1,0 +1,211 @@
+//! Replication of a record to a single replica, and the classification of its response.
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+
+use crate::tables::replica::error::{Outcome, ReplicationError};
+use crate::tables::replica::hooks::WritePurpose;
+use crate::tables::replica::message::{QuorumStatus, ReplicaReply, ReplicaRequest, WireRowKey};
+use crate::tables::replica::replica_set::ReplicaSet;
+use crate::tables::replica::row_key::RowKey;
+use crate::tables::replica::version::Version;
+use quorate_base::env::{metrics, probe};
+use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
+use quorate_network::net::PeerError;
+
+use super::QuorumCoordinator;
+use super::fanout::{Payload, QuorumFailure, WriteResponse};
+use super::plan::{PeerView, ReplicaPlan};
+use super::tally::WriteAnswer;
+use super::write::NewWrite;
+
+static FALLBACK_WRITES: std::sync::LazyLock<prometheus::IntCounter> =
+    std::sync::LazyLock::new(|| {
+        metrics::counter(
+            "quorate_stand_ins_total",
+            "Number of writes sent to a fallback node as hints for an unreachable replica.",
+        )
+    });
+
+/// Additional information in a replica's response to a write.
+#[derive(Debug)]
+pub(super) enum Remark {
+    /// The replica merged the write, but already held this newer version.
+    Newer(Box<Version>),
+    /// The replica did not confirm the write.
+    Rejection(Rejection),
+}
+
+/// The reason that a replica did not confirm a write.
+#[derive(Debug)]
+pub(super) enum Rejection {
+    StaleBucket,
+    Full(String),
+    Busy(String),
+    ClockSkew(String),
+    Other(FailureCause),
+}
+
+/// A versioned record to be sent to the replicas of its row.
+pub(super) struct VersionedRow {
+    pub(super) coordinator: QuorumCoordinator,
+    pub(super) plan: ReplicaPlan,
+    pub(super) row: RowKey,
+    pub(super) write: NewWrite,
+}
+
+impl Payload for VersionedRow {
+    type Remark = Remark;
+
+    const HEARS_ALL: bool = true;
+
+    fn bring(
+        &self,
+        node: NodeId,
+        instead_of: Option<NodeId>,
+    ) -> BoxFuture<'static, WriteResponse<Remark>> {
+        let begun = self.write.begun;
+        let purpose = match instead_of {
+            None => WritePurpose::Client { begun },
+            Some(replica) => {
+                FALLBACK_WRITES.inc();
+                probe::sometimes("a fallback node replaces a replica");
+                WritePurpose::Hinted { owner: replica, begun }
+            }
+        };
+        let bytes =
+            RowBytes { record: self.write.record.clone(), inline: self.write.inline.clone() };
+        self.coordinator.send_row(node, &self.plan, &self.row, bytes, purpose)
+    }
+
+    fn may_go_elsewhere(remark: &Remark) -> bool {
+        !matches!(remark, Remark::Rejection(Rejection::StaleBucket | Rejection::ClockSkew(_)))
+    }
+}
+
+/// A record and its inline bytes.
+pub(super) struct RowBytes {
+    pub(super) record: Bytes,
+    pub(super) inline: Bytes,
+}
+
+impl QuorumCoordinator {
+    /// Sends a record to one node's replica.
+    pub(super) fn send_row(
+        &self,
+        node: NodeId,
+        plan: &ReplicaPlan,
+        row: &RowKey,
+        RowBytes { record, inline }: RowBytes,
+        purpose: WritePurpose,
+    ) -> BoxFuture<'static, WriteResponse<Remark>> {
+        let coordinator = self.clone();
+        let (layout, row, n) = (plan.keepers.epoch().0, WireRowKey::of(row), plan.n);
+        let request = ReplicaRequest::Write { layout, row, n, purpose, record };
+        async move {
+            let (answer, remark) = match coordinator.call_replica(node, &request, inline).await {
+                Ok((reply, _)) => classify_reply(reply),
+                Err(error) => classify_failure(error),
+            };
+            WriteResponse { node, answer, remark }
+        }
+        .boxed()
+    }
+
+    /// Sends a versioned record to one peer and waits until it is durable there.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::Unavailable`] with the peer's reason.
+    pub async fn replicate(
+        &self,
+        peer: NodeId,
+        row: &RowKey,
+        n: u8,
+        record: Bytes,
+    ) -> Result<(), ReplicationError> {
+        let layout = self.layout()?;
+        let replica_set = ReplicaSet::of_rows(&layout, row.table, row.partition(&layout));
+        let (layout, row, purpose) =
+            (replica_set.epoch().0, WireRowKey::of(row), WritePurpose::Repair);
+        let request = ReplicaRequest::Write { layout, row, n, purpose, record };
+        let (outcome, reason) = match self.call_replica(peer, &request, Bytes::new()).await {
+            Ok((ReplicaReply::Written { .. }, _)) => return Ok(()),
+            Ok((other, _)) => (Outcome::None, other.reason()),
+            Err(error) => (Outcome::Unknown, error.to_string()),
+        };
+        let reason = format!("{}: {reason}", self.peers.name_of(peer));
+        Err(ReplicationError::Unavailable { answered: 0, needed: 1, outcome, reason })
+    }
+}
+
+/// Returns the remark for a replica that is being rebuilt. Such a replica has the write but does
+/// not count toward the quorum.
+pub(super) const fn rebuilding_remark() -> Remark {
+    Remark::Rejection(Rejection::Other(FailureCause::Rebuilding))
+}
+
+fn classify_reply(reply: ReplicaReply) -> (WriteAnswer, Option<Remark>) {
+    let rejection = match reply {
+        ReplicaReply::Written { quorum_status: QuorumStatus::Rebuilding, .. } => {
+            return (WriteAnswer::Uncertain, Some(rebuilding_remark()));
+        }
+        ReplicaReply::Written { newer, .. } => {
+            return (WriteAnswer::Durable, newer.map(Remark::Newer));
+        }
+        ReplicaReply::StaleBucket => Rejection::StaleBucket,
+        ReplicaReply::Full { reason } => Rejection::Full(reason),
+        ReplicaReply::Busy { reason } => Rejection::Busy(reason),
+        ReplicaReply::ClockSkew { reason } => Rejection::ClockSkew(reason),
+        reply @ (ReplicaReply::StaleLayout { .. } | ReplicaReply::Refused { .. }) => {
+            Rejection::Other(FailureCause::Rejected(reply.reason()))
+        }
+        other => {
+            let rejection = Rejection::Other(FailureCause::Failed(other.reason()));
+            return (WriteAnswer::Uncertain, Some(Remark::Rejection(rejection)));
+        }
+    };
+    (WriteAnswer::NotDone, Some(Remark::Rejection(rejection)))
+}
+
+fn classify_failure(error: PeerError) -> (WriteAnswer, Option<Remark>) {
+    let answer =
+        if error.certainly_not_done() { WriteAnswer::NotDone } else { WriteAnswer::Uncertain };
+    (answer, Some(Remark::Rejection(Rejection::Other(error.into()))))
+}
+
+/// Returns the client's error for a write that did not reach its quorum.
+pub(super) fn quorum_error(
+    plan: &ReplicaPlan,
+    peers: &dyn PeerView,
+    failure: QuorumFailure<Remark>,
+) -> ReplicationError {
+    let QuorumFailure { outcome, answers } = failure;
+    let answered =
+        answers.iter().filter(|response| response.answer == WriteAnswer::Durable).count();
+    let mut failures = ReplicaFailures::default();
+    for WriteResponse { node, remark, .. } in answers {
+        let Some(Remark::Rejection(rejection)) = remark else { continue };
+        let name = || peers.name_of(node);
+        let cause = match (rejection, outcome) {
+            (Rejection::StaleBucket, Outcome::None) => return ReplicationError::StaleBucket,
+            (Rejection::Full(reason), Outcome::None) => return ReplicationError::Full(reason),
+            (Rejection::Busy(reason), Outcome::None) => {
+                return ReplicationError::Busy(reason).with_node_name(name);
+            }
+            (Rejection::ClockSkew(reason), Outcome::None) => {
+                return ReplicationError::ClockSkew(reason).with_node_name(name);
+            }
+            (Rejection::StaleBucket, _) => {
+                FailureCause::Rejected("the bucket was deleted or changed".to_owned())
+            }
+            (Rejection::Full(reason), _) => FailureCause::DiskFull(reason),
+            (Rejection::Busy(reason) | Rejection::ClockSkew(reason), _) => {
+                FailureCause::Rejected(reason)
+            }
+            (Rejection::Other(cause), _) => cause,
+        };
+        failures.push(node, cause);
+    }
+    plan.write_error(answered, outcome, &failures.render(&peers.names()))
+}

@@ -1,0 +1,440 @@
+//! Handlers for the requests that coordinators send to this node.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::{log, probe};
+use quorate_base::ring::{Epoch, Layout, Partition};
+use quorate_base::types::NodeId;
+use quorate_network::net::{HandlerError, Message};
+use quorate_store::StoreError;
+
+use super::message::{CoordinateReply, CoordinateRequest};
+use crate::tables::quorum::plan::ReplicaPlan;
+use crate::tables::replica::digest::optional_digest;
+use crate::tables::replica::error::ReplicationError;
+use crate::tables::replica::hooks::{RowWrite, WritePurpose};
+use crate::tables::replica::key_intervals::end_of_segment;
+use crate::tables::replica::local::WriteResult;
+use crate::tables::replica::message::{
+    HandoffRow, QuorumStatus, ReadDetail, ReplicaReply, ReplicaRequest, ScanRequest,
+};
+use crate::tables::replica::mode::ReplicationMode;
+use crate::tables::replica::replica_set::ReplicaSet;
+use crate::tables::replica::row_key::RowKey;
+use crate::tables::replica::scan_codec::{SliceRows, encode_slices};
+use crate::tables::replica::slice_scan::SliceLocation;
+use crate::tables::replica::table::TableId;
+use crate::tables::replica::version::Version;
+use crate::tables::replica::votes::acceptor::VoteRequest;
+
+use super::{NewWrite, QuorumCoordinator};
+
+fn decode_request<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, HandlerError> {
+    decode_message(body).map_err(|error| HandlerError::Refused(error.to_string()))
+}
+
+fn encode_reply<T: serde::Serialize>(
+    reply: &T,
+    attachment: Bytes,
+) -> Result<Message, HandlerError> {
+    let body = encode_message(reply).map_err(|error| HandlerError::Failed(error.to_string()))?;
+    Ok(Message { body: body.into(), attachment })
+}
+
+impl QuorumCoordinator {
+    /// Handles a peer's request to the local replica.
+    ///
+    /// # Errors
+    /// Returns [`HandlerError`] if the message cannot be decoded.
+    pub async fn serve_replica(&self, request: Message) -> Result<Message, HandlerError> {
+        let Message { body, attachment } = request;
+        let (reply, attachment) = self.handle_request(decode_request(&body)?, attachment).await?;
+        encode_reply(&reply, attachment)
+    }
+
+    /// Handles a request to the local replica from a peer or from this node.
+    pub(super) async fn handle_request(
+        &self,
+        request: ReplicaRequest,
+        attachment: Bytes,
+    ) -> Result<(ReplicaReply, Bytes), HandlerError> {
+        Ok(match request {
+            ReplicaRequest::Write { layout, row, n, purpose, record } => {
+                let row = row.key();
+                match self.locate(layout, &row) {
+                    Err(reply) => (reply, Bytes::new()),
+                    Ok((partition, _)) => {
+                        let (record, inline, epoch) = (&record, &attachment, Some(Epoch(layout)));
+                        let write =
+                            RowWrite { row: &row, partition, n, purpose, record, inline, epoch };
+                        (self.handle_write(write).await?, Bytes::new())
+                    }
+                }
+            }
+            ReplicaRequest::Take { layout, rows } => {
+                (self.handle_handoff(layout, rows, attachment).await, Bytes::new())
+            }
+            ReplicaRequest::Read { layout, row, want } => {
+                let row = row.key();
+                match self.locate(layout, &row) {
+                    Err(reply) => (reply, Bytes::new()),
+                    Ok((partition, _)) => self.read_reply(&row, partition, want).await,
+                }
+            }
+            ReplicaRequest::Rescue { layout, row } => {
+                let row = row.key();
+                match self.locate(layout, &row) {
+                    Err(reply) => (reply, Bytes::new()),
+                    Ok((partition, _)) => {
+                        self.local_row_reply(&row, partition, ReadDetail::RecordAndBytes).await
+                    }
+                }
+            }
+            ReplicaRequest::Vote { layout, electorate, row, n, begun, ask } => {
+                let row = row.key();
+                let (purpose, electorate) = (WritePurpose::Round { begun }, Some(electorate));
+                let epoch = Some(Epoch(layout));
+                match self.locate_as_voter(layout, &row, n) {
+                    Err(reply) => (reply, Bytes::new()),
+                    Ok(partition) => {
+                        let (row, ask, inline) = (&row, &ask, &attachment);
+                        let vote = VoteRequest {
+                            row,
+                            partition,
+                            n,
+                            purpose,
+                            epoch,
+                            electorate,
+                            ask,
+                            inline,
+                        };
+                        self.vote(vote).await?
+                    }
+                }
+            }
+            ReplicaRequest::Electorate { ask } => {
+                let known = self.replica.electorates().handle_request(ask).await;
+                let known = known.map_err(|error| HandlerError::Failed(error.to_string()))?;
+                (ReplicaReply::Electorate { known }, Bytes::new())
+            }
+            ReplicaRequest::HintStats => {
+                let owners = self.hint_ledger.figures().into_iter().collect();
+                (ReplicaReply::HintStats { owners }, Bytes::new())
+            }
+            ReplicaRequest::Scan { layout, scan } => match self.scan_local(layout, scan).await {
+                Ok(slices) => (ReplicaReply::Rows, encode_slices(&slices)),
+                Err(reply) => (reply, Bytes::new()),
+            },
+        })
+    }
+
+    async fn vote(
+        &self,
+        vote_request: VoteRequest<'_>,
+    ) -> Result<(ReplicaReply, Bytes), HandlerError> {
+        let (table, partition) = (vote_request.row.table, vote_request.partition);
+        match self.replica.vote(vote_request).await {
+            Ok(vote) => Ok((ReplicaReply::Voted { answer: Box::new(vote.answer) }, vote.inline)),
+            Err(ReplicationError::Moved) => {
+                Ok((self.stale_layout_reply(table, partition), Bytes::new()))
+            }
+            // The outcome of the vote is unknown, for example after a failed sync or because of a
+            // corrupt record.
+            Err(error) => Err(HandlerError::Failed(error.to_string())),
+        }
+    }
+
+    /// Merges a record from a `Write` request.
+    async fn handle_write(&self, write: RowWrite<'_>) -> Result<ReplicaReply, HandlerError> {
+        let (table, partition) = (write.row.table, write.partition);
+        let written = self.replica.write(write).await;
+        // If this replica held data that the write lacked, schedule a repair to spread it. A newer
+        // version needs no repair, because the coordinator learns of that version and assigns a
+        // higher version.
+        let has_unshared_data = |result: &WriteResult| result.knew_more && result.newer.is_none();
+        if written.as_ref().is_ok_and(has_unshared_data) {
+            self.diverged.mark(partition);
+        }
+        if matches!(written, Err(ReplicationError::Moved)) {
+            return Ok(self.stale_layout_reply(table, partition));
+        }
+        write_reply(written.map(|result| result.newer), self.quorum_status(partition))
+    }
+
+    /// Merges a batch of rows that a peer hands off, from hints or from an exchange.
+    async fn handle_handoff(
+        &self,
+        layout: u64,
+        rows: Vec<HandoffRow>,
+        mut bytes: Bytes,
+    ) -> ReplicaReply {
+        let mut durable = Vec::with_capacity(rows.len());
+        for handoff_row in rows {
+            let length = usize::try_from(handoff_row.inline_length).unwrap_or(usize::MAX);
+            if length > bytes.len() {
+                return ReplicaReply::Refused {
+                    reason: "the attachment is shorter than the rows' inline data".into(),
+                };
+            }
+            let (inline, record, n) = (bytes.split_to(length), handoff_row.record, handoff_row.n);
+            let row = handoff_row.row.key();
+            let (partition, _) = match self.locate(layout, &row) {
+                Err(reply) => return reply,
+                Ok(location) => location,
+            };
+            // A write that reaches this replica late may have reached no other replica.
+            self.diverged.mark(partition);
+            let counted = !self.is_rebuilding(partition);
+            durable.push(async move {
+                let (record, inline, purpose) = (&record, &inline, WritePurpose::Repair);
+                let epoch = Some(Epoch(layout));
+                let write = RowWrite { row: &row, partition, n, purpose, record, inline, epoch };
+                let written = self.replica.write(write).await;
+                if let Err(error) = &written {
+                    log::debug!(%error, "failed to merge a handed-off row");
+                }
+                // A replica that is being rebuilt must not confirm the row, because the sender may
+                // hold the only other copy.
+                written.is_ok() && counted
+            });
+        }
+        // Write the rows concurrently, so that they share one sync.
+        let durable = futures_util::future::join_all(durable).await;
+        ReplicaReply::Taken { durable, pause_millis: self.replica.pause_millis() }
+    }
+
+    async fn read_reply(
+        &self,
+        row: &RowKey,
+        partition: Partition,
+        want: ReadDetail,
+    ) -> (ReplicaReply, Bytes) {
+        if self.is_rebuilding(partition) {
+            probe::sometimes("a replica that is being rebuilt declines a read");
+            return (ReplicaReply::Rebuilding, Bytes::new());
+        }
+        if let Err(error) = self.wait_until_trusted(row.table, &row.routing).await {
+            return (ReplicaReply::Busy { reason: error.to_string() }, Bytes::new());
+        }
+        self.local_row_reply(row, partition, want).await
+    }
+
+    async fn local_row_reply(
+        &self,
+        row: &RowKey,
+        partition: Partition,
+        want: ReadDetail,
+    ) -> (ReplicaReply, Bytes) {
+        match self.replica.fetch_verified(row, partition, want).await {
+            Ok(contents) if want == ReadDetail::Digest => {
+                let digest = optional_digest(contents.record.as_ref());
+                (ReplicaReply::Digest { digest: digest.map(Into::into) }, Bytes::new())
+            }
+            Ok(contents) => (ReplicaReply::Row { record: contents.record }, contents.inline),
+            Err(error) if error.is_corruption() => {
+                (ReplicaReply::Damaged { reason: error.to_string() }, Bytes::new())
+            }
+            // An I/O failure does not mean that the row is corrupt.
+            Err(error) => (ReplicaReply::Refused { reason: error.to_string() }, Bytes::new()),
+        }
+    }
+
+    /// Waits until this node may serve rows that Paxos decides. Its data directory must first be
+    /// confirmed as current, because it may have been rolled back to a state before its last
+    /// acknowledgement.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::Busy`] if the confirmation does not arrive in time.
+    async fn wait_until_trusted(
+        &self,
+        table: TableId,
+        routing: &[u8],
+    ) -> Result<(), ReplicationError> {
+        let voter_state = self.replica.electorates();
+        let mode = || self.replica.replication_mode(table, routing);
+        if voter_state.is_trusted()
+            || table.is_full_copy()
+            || !matches!(mode(), ReplicationMode::Unknown | ReplicationMode::Rounds(_))
+        {
+            return Ok(());
+        }
+        probe::sometimes("a read waits for the data directory to be confirmed as current");
+        voter_state.trusted(&*self.context.clock).await
+    }
+
+    /// Runs [`QuorumCoordinator::wait_until_trusted`] for every slice of a scan.
+    async fn wait_until_scan_trusted(&self, scan: &ScanRequest) -> Result<(), ReplicationError> {
+        for slice in &scan.slices {
+            self.wait_until_trusted(scan.table, &slice.routing).await?;
+        }
+        Ok(())
+    }
+
+    /// Scans several ranges of the local replica. On failure, returns the reply to send instead.
+    pub(super) async fn scan_local(
+        &self,
+        epoch: u64,
+        scan: ScanRequest,
+    ) -> Result<Vec<SliceRows>, ReplicaReply> {
+        let layout = self.layout_or_refusal()?;
+        let mut locations = Vec::with_capacity(scan.slices.len());
+        for slice in &scan.slices {
+            let (routing, sort) = (slice.routing.clone(), (&slice.from).max(&scan.prefix).clone());
+            let first = RowKey { table: scan.table, routing, sort };
+            let (partition, _) = self.locate_in(&layout, epoch, &first)?;
+            if self.is_rebuilding(partition) {
+                return Err(ReplicaReply::Rebuilding);
+            }
+            let end = end_of_segment(&layout, scan.table, &first.routing, &first.sort);
+            locations.push(SliceLocation { partition, end });
+        }
+        let busy = |error: ReplicationError| ReplicaReply::Busy { reason: error.to_string() };
+        self.wait_until_scan_trusted(&scan).await.map_err(busy)?;
+        let scanned = self.replica.scan(locations, scan).await;
+        scanned.map_err(|error| ReplicaReply::Damaged { reason: error.to_string() })
+    }
+
+    /// Returns the partition and replica set of a row. Fails if the sender's `epoch`
+    /// differs from this node's, or if this node may not store the rows.
+    pub(super) fn locate(
+        &self,
+        epoch: u64,
+        row: &RowKey,
+    ) -> Result<(Partition, ReplicaSet), ReplicaReply> {
+        self.locate_in(&*self.layout_or_refusal()?, epoch, row)
+    }
+
+    fn layout_or_refusal(&self) -> Result<Arc<Layout>, ReplicaReply> {
+        let refusal = || ReplicaReply::Refused { reason: "the node has no layout yet".to_owned() };
+        self.layout.current().ok_or_else(refusal)
+    }
+
+    fn locate_in(
+        &self,
+        layout: &Layout,
+        epoch: u64,
+        row: &RowKey,
+    ) -> Result<(Partition, ReplicaSet), ReplicaReply> {
+        let (me, partition) = (self.context.node, row.partition(layout));
+        let replica_set = ReplicaSet::of_rows(layout, row.table, partition);
+        if replica_set.epoch() != Epoch(epoch) {
+            return Err(ReplicaReply::StaleLayout { version: replica_set.epoch().0 });
+        }
+        if !replica_set.may_hold(me) {
+            let partition = partition.as_u32();
+            let reason = format!("the node is not a replica of partition {partition}");
+            return Err(ReplicaReply::Refused { reason });
+        }
+        Ok((partition, replica_set))
+    }
+
+    /// Returns the reply for a request whose partition was reassigned before it acquired the row
+    /// lock.
+    fn stale_layout_reply(&self, table: TableId, partition: Partition) -> ReplicaReply {
+        let layout = self.layout.current();
+        let replica_set = layout.map(|layout| ReplicaSet::of_rows(&layout, table, partition));
+        let epoch = replica_set.map_or(Epoch::FIRST, |replica_set| replica_set.epoch());
+        ReplicaReply::StaleLayout { version: epoch.0 }
+    }
+
+    /// Returns the partition of a row if this node is one of its `n` replicas. Only replicas may
+    /// vote.
+    fn locate_as_voter(&self, epoch: u64, row: &RowKey, n: u8) -> Result<Partition, ReplicaReply> {
+        let (partition, replica_set) = self.locate(epoch, row)?;
+        if replica_set.is_owner(self.context.node, usize::from(n)) && row.table.has_rounds() {
+            return Ok(partition);
+        }
+        let reason = "the node is not a voter for this row".to_owned();
+        Err(ReplicaReply::Refused { reason })
+    }
+
+    /// Coordinates a write that `peer` has forwarded.
+    ///
+    /// # Errors
+    /// Returns [`HandlerError`] if the message cannot be decoded.
+    pub async fn serve_coordinate(
+        &self,
+        peer: NodeId,
+        request: Message,
+    ) -> Result<Message, HandlerError> {
+        let Message { body, attachment } = request;
+        let CoordinateRequest { layout, row, record, n, level, begun, sent, timeout_millis } =
+            decode_request(&body)?;
+        if self.context.millis_since(peer, sent) > timeout_millis {
+            let reason = "the forwarded write arrived after its sender had timed out".to_owned();
+            return encode_reply(&CoordinateReply::Refused { reason }, Bytes::new());
+        }
+        let row = row.key();
+        let reply = match self.locate(layout, &row) {
+            Err(ReplicaReply::StaleLayout { version }) => CoordinateReply::StaleLayout { version },
+            Err(reply) => CoordinateReply::Refused { reason: reply.reason() },
+            Ok((partition, replica_set)) => {
+                let n = usize::from(n);
+                let plan = ReplicaPlan::for_replica_set(replica_set, partition, n, level);
+                let me = self.context.node;
+                match plan {
+                    Ok(plan) if plan.is_owner(me) || plan.fallbacks.contains(&me) => {
+                        if let Err(error) = self.context.check_clock() {
+                            return encode_reply(&coordinate_reply(Err(error)), Bytes::new());
+                        }
+                        let write = NewWrite { record, inline: attachment, n, level, begun };
+                        coordinate_reply(self.coordinate_write(&plan, &row, &write).await)
+                    }
+                    // A write is forwarded at most once. Otherwise two nodes could pass it back and
+                    // forth forever.
+                    Ok(_) | Err(_) => CoordinateReply::Refused {
+                        reason: format!(
+                            "{} forwarded the write to a node that is not a replica",
+                            self.peers.name_of(peer)
+                        ),
+                    },
+                }
+            }
+        };
+        encode_reply(&reply, Bytes::new())
+    }
+}
+
+fn write_reply(
+    written: Result<Option<Version>, ReplicationError>,
+    quorum_status: QuorumStatus,
+) -> Result<ReplicaReply, HandlerError> {
+    match written {
+        Ok(newer) => Ok(ReplicaReply::Written { newer: newer.map(Box::new), quorum_status }),
+        Err(ReplicationError::Busy(reason)) => Ok(ReplicaReply::Busy { reason }),
+        Err(ReplicationError::ClockSkew(reason)) => Ok(ReplicaReply::ClockSkew { reason }),
+        Err(ReplicationError::Rejected(reason) | ReplicationError::TooLate(reason)) => {
+            Ok(ReplicaReply::Refused { reason })
+        }
+        Err(ReplicationError::StaleBucket) => Ok(ReplicaReply::StaleBucket),
+        Err(ReplicationError::Full(reason)) => Ok(ReplicaReply::Full { reason }),
+        Err(ReplicationError::Store(StoreError::Full { path })) => {
+            Ok(ReplicaReply::Full { reason: path.display().to_string() })
+        }
+        Err(error @ (ReplicationError::Damaged(_) | ReplicationError::Contested)) => {
+            Ok(ReplicaReply::Refused { reason: error.to_string() })
+        }
+        // After a failed sync, the record may or may not be on disk.
+        Err(error) => Err(HandlerError::Failed(error.to_string())),
+    }
+}
+
+fn coordinate_reply(written: Result<super::WriteReceipt, ReplicationError>) -> CoordinateReply {
+    match written {
+        Ok(receipt) => CoordinateReply::Written { record: receipt.record, served: receipt.served },
+        Err(ReplicationError::Unavailable { answered, needed, outcome, reason }) => {
+            CoordinateReply::Unavailable { answered, needed, outcome, reason }
+        }
+        Err(ReplicationError::StaleBucket) => CoordinateReply::StaleBucket,
+        Err(ReplicationError::Full(reason)) => CoordinateReply::Full { reason },
+        Err(ReplicationError::Busy(reason)) => CoordinateReply::Busy { reason },
+        Err(ReplicationError::ClockSkew(reason)) => CoordinateReply::ClockSkew { reason },
+        Err(ReplicationError::Rejected(reason)) => CoordinateReply::Rejected { reason },
+        Err(ReplicationError::TooLate(reason)) => CoordinateReply::TooLate { reason },
+        // All other errors occur before a version is assigned.
+        Err(error) => CoordinateReply::Refused { reason: error.to_string() },
+    }
+}

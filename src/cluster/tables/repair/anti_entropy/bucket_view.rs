@@ -1,0 +1,45 @@
+//! The interface through which anti-entropy uses the bucket registry, which is a higher layer.
+
+use async_trait::async_trait;
+
+use quorate_base::causality::HybridTime;
+use quorate_base::ring::{Layout, Partition};
+use quorate_base::types::NodeId;
+
+use super::service::Repair;
+
+/// The location of the buckets whose objects may have hints, relative to one partition. These are
+/// the buckets that have a sloppy level, or that have not completed their transition from one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SloppyBuckets {
+    /// The cluster has no such bucket.
+    None,
+    /// Such a bucket exists. The partition may store its extents, but stores none of its keys.
+    Elsewhere,
+    /// The partition may store keys of such a bucket.
+    InPartition,
+}
+
+/// This node's view of the buckets.
+#[async_trait]
+pub trait BucketView: Send + Sync {
+    /// Locates the sloppy buckets. Returns [`SloppyBuckets::InPartition`] unless this node is
+    /// certain to know every bucket change that was committed before `known_until`.
+    async fn sloppy_buckets(
+        &self,
+        layout: &Layout,
+        partition: Partition,
+        known_until: HybridTime,
+    ) -> SloppyBuckets;
+
+    /// Merges the buckets of `peer`. Returns whether this node then has every change that `peer`
+    /// had.
+    async fn merge_buckets(&self, peer: NodeId) -> bool;
+}
+
+impl Repair {
+    /// Connects the registry. Only the first call has an effect.
+    pub fn rely_on(&self, buckets: Box<dyn BucketView>) {
+        drop(self.buckets.set(buckets));
+    }
+}

@@ -1,0 +1,139 @@
+//! Catch-up of a joining replica. The replica merges the rows and promises of enough previous
+//! replicas to intersect every majority of the previous epoch (see
+//! [`reconfiguration`](quorate_base::reconfiguration)).
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::tables::replica::error::ReplicationError;
+use crate::tables::replica::message::QuorumStatus;
+use quorate_base::env::{log, probe};
+use quorate_base::reconfiguration::{ReplicaAssignment, ReplicaAssignments, has_merged_enough};
+use quorate_base::ring::{Layout, LayoutAssignment, Partition};
+use quorate_base::types::NodeId;
+
+use super::message::{RepairOperation, RepairReply};
+use super::service::{Repair, unexpected};
+
+impl Repair {
+    /// Merges the data of a partition's previous replicas. Returns true once enough replicas are
+    /// merged for every factor in `replication_factors`. If the result is false, the caller should
+    /// retry: a replica may be down, or a row may need a Paxos round first.
+    ///
+    /// # Errors
+    /// Returns an error if local storage fails.
+    pub async fn merge_owners(
+        &self,
+        layout: &Layout,
+        partition: Partition,
+        replication_factors: &BTreeSet<usize>,
+    ) -> Result<bool, ReplicationError> {
+        let me = self.me();
+        let assignments =
+            replication_factors.iter().map(|n| ReplicaAssignments::of(layout, partition, *n));
+        let assignments: Vec<ReplicaAssignments> =
+            assignments.filter(|assignments| assignments.seat(me).is_some()).collect();
+        let before = layout
+            .shift(partition)
+            .map(|reassignment| &reassignment.before[..])
+            .unwrap_or_default();
+        // A replica that is being rebuilt has lost the data for which it counted.
+        let local = Some(me).filter(|_| self.local_status().rebuilt.has(partition));
+        let (mut merged, mut sources) = (BTreeSet::new(), Vec::new());
+        sources.extend(before.iter().map(|assignment| assignment.node).filter(|node| *node != me));
+        // Try nodes that appear to be down last, because their requests are slow to fail.
+        sources.sort_by_key(|source| !self.is_up(*source));
+        for source in sources {
+            if has_enough_sources(&assignments, &merged, local) {
+                break;
+            }
+            match self.merge_replica(partition, source).await {
+                Ok(true) => drop(merged.insert(source)),
+                Ok(false) => {}
+                Err(error @ ReplicationError::Store(_)) => return Err(error),
+                Err(error) => {
+                    log::debug!(%partition, %source, %error, "failed to merge a previous replica");
+                }
+            }
+        }
+        // This rule is weaker than the rule in the model checker. Data that only abandoned nodes
+        // held is lost, so merging all other previous replicas is enough.
+        let abandoned = &layout.course().lost;
+        let is_merged_or_lost = |assignment: &LayoutAssignment| {
+            let is_lost = abandoned.contains(&assignment.node) && !self.is_up(assignment.node);
+            assignment.node == me || merged.contains(&assignment.node) || is_lost
+        };
+        let has_all_available = !abandoned.is_empty() && before.iter().all(is_merged_or_lost);
+        Ok(has_enough_sources(&assignments, &merged, local) || has_all_available)
+    }
+
+    /// Merges one replica's rows, buckets and promises. Returns false if that replica does not
+    /// count toward quorums, or if a row needs a Paxos round first.
+    async fn merge_replica(
+        &self,
+        partition: Partition,
+        source: NodeId,
+    ) -> Result<bool, ReplicationError> {
+        let exchange = self.meet(partition, source).await?;
+        let counts = exchange.is_some_and(|exchange| exchange.standing == QuorumStatus::Counted);
+        // A bucket change may have reached only a majority of the previous replicas. Without the
+        // new bucket epoch, this node would accept writes that the change has fenced.
+        if let Some(buckets) = self.buckets.get().filter(|_| counts)
+            && !buckets.merge_buckets(source).await
+        {
+            return Ok(false);
+        }
+        Ok(counts && self.take_promises(partition, source).await?)
+    }
+
+    /// Merges a peer's promises for a partition, or for the tables that every member stores.
+    /// Returns false if the peer's replica does not count toward quorums, or if a row must be
+    /// rewritten first.
+    ///
+    /// # Errors
+    /// Returns an error if the peer does not respond or local storage fails.
+    pub async fn take_promises(
+        &self,
+        partition: Partition,
+        peer: NodeId,
+    ) -> Result<bool, ReplicationError> {
+        let scope = self.scope(partition)?;
+        let replica = self.coordinator.replica();
+        let (mut from, mut are_compatible) = (Some(Bytes::new()), true);
+        while let Some(start) = from {
+            let request = RepairOperation::Promises { from: start };
+            let (reply, _) = self.call(&scope, peer, request, Bytes::new()).await?;
+            let RepairReply::Promises { page: promises, quorum_status } = reply else {
+                return Err(unexpected(&reply));
+            };
+            if quorum_status != QuorumStatus::Counted {
+                return Ok(false);
+            }
+            for vote in &promises.votes {
+                are_compatible &= replica.adopt_promise(partition, vote).await?;
+            }
+            from = promises.next;
+        }
+        if !are_compatible {
+            probe::sometimes("a joining replica waited for a row to be rewritten");
+        }
+        Ok(are_compatible)
+    }
+}
+
+/// Returns whether `merged` suffices for every replication factor. The replica on the node `local`
+/// counts as a source if its assignment is unchanged.
+fn has_enough_sources(
+    assignments: &[ReplicaAssignments],
+    merged: &BTreeSet<NodeId>,
+    local: Option<NodeId>,
+) -> bool {
+    assignments.iter().all(|assignments| {
+        let is_unchanged = |assignment: &&ReplicaAssignment| {
+            Some(assignment.node) == local && assignments.seat(assignment.node) == Some(*assignment)
+        };
+        let local = assignments.before.iter().find(is_unchanged).map(|assignment| assignment.node);
+        assignments.before.is_empty() || has_merged_enough(assignments, merged, local)
+    })
+}

@@ -1,0 +1,76 @@
+//! Prometheus metrics for anti-entropy.
+
+use std::sync::LazyLock;
+
+use prometheus::{IntCounter, IntCounterVec, IntGauge};
+
+use quorate_base::env::metrics;
+
+pub(super) static BYTES_SENT: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_repair_bytes_sent_total",
+        "Bytes of anti-entropy messages sent to peers.",
+    )
+});
+
+pub(super) static ROWS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_repair_rows_total",
+        "Number of rows that anti-entropy exchanges transferred or removed. The how label is \
+         pulled, pushed or erased.",
+        &["how"],
+    )
+});
+
+pub(super) static EXCHANGES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_repair_exchanges_total",
+        "Number of anti-entropy exchanges that this node started with another replica. The \
+         outcome label is complete, incomplete or failed.",
+        &["outcome"],
+    )
+});
+
+pub(super) static ROUNDS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_repair_rounds_total",
+        "Number of repair rounds that this node drove. The outcome label is 'proven' (all \
+         replicas in sync), 'owners away' (all reachable replicas in sync) or 'left undone' \
+         (incomplete).",
+        &["outcome"],
+    )
+});
+
+pub(super) static LEAVES_CORRECTED: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_repair_leaves_corrected_total",
+        "Number of Merkle leaf sums that did not match their rows and were corrected.",
+    )
+});
+
+pub(super) static TOMBSTONES_PURGED: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter("quorate_tombstones_purged_total", "Number of tombstones purged.")
+});
+
+pub(super) static PARTITIONS_VERIFIED: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge(
+        "quorate_partitions_proven",
+        "Number of this node's partitions whose replicas were all recently verified to be in sync.",
+    )
+});
+
+pub(super) static OLDEST_VERIFICATION: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge(
+        "quorate_repair_oldest_proof_seconds",
+        "Age in seconds of the oldest full verification among this node's partitions, or -1 if a \
+         partition has none.",
+    )
+});
+
+pub(super) static PURGE_BLOCKED: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge(
+        "quorate_repair_purge_blocked",
+        "1 if this node cannot purge the tombstones of a partition, for example because a replica \
+         or a node that may hold hints is down, and 0 otherwise.",
+    )
+});

@@ -1,0 +1,291 @@
+//! A repair round for one partition. The round raises the fence, runs an exchange for every pair of
+//! replicas, records the verification, and purges old tombstones.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::tables::replica::error::ReplicationError;
+use crate::tables::replica::node_context::CLOCK_DRIFT_MAX;
+use crate::tables::replica::purge_watermarks::PurgeWatermarks;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{log, probe};
+use quorate_base::ring::{Partition, Reassignment};
+use quorate_base::types::NodeId;
+
+use super::local;
+use super::message::{ExchangeReport, RepairOperation, RepairReply};
+use super::metrics;
+use super::priority::RoundOutcome;
+use super::service::{PartitionScope, Repair, unexpected};
+use super::verification::{Verification, all_pairs_exchanged, in_sync_replicas};
+
+/// The timeout for an exchange between two other replicas. After the timeout, the round continues
+/// without that exchange, and the rows already transferred are retained.
+const DELEGATED_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The combined results of a round's exchanges.
+#[derive(Default)]
+struct ExchangeResults {
+    complete: BTreeSet<(NodeId, NodeId)>,
+    missing: BTreeMap<NodeId, u64>,
+    failed: bool,
+}
+
+impl ExchangeResults {
+    fn record(
+        &mut self,
+        partition: Partition,
+        (one, other): (NodeId, NodeId),
+        result: Result<ExchangeReport, ReplicationError>,
+    ) {
+        let report = match result {
+            Ok(report) => report,
+            Err(error) => {
+                log::debug!(%partition, %one, %other, %error, "exchange failed");
+                self.failed = true;
+                return;
+            }
+        };
+        self.missing.insert(one, report.missing_local);
+        self.missing.insert(other, report.missing_remote);
+        if report.complete {
+            self.complete.insert((one, other));
+        }
+    }
+}
+
+impl Repair {
+    /// Returns whether `time` is in the future, which means that it came from a clock that was
+    /// ahead. Always returns false unless this node's clock is known to be correct.
+    pub(super) fn is_in_future(&self, time: HybridTime) -> bool {
+        let ahead = time.millis().saturating_sub(self.context().clock.wall().0);
+        u128::from(ahead) > CLOCK_DRIFT_MAX.as_millis() && self.context().is_clock_in_sync()
+    }
+
+    /// Returns the current time for verifications and fences. The HLC stays ahead after a fast wall
+    /// clock is corrected, and a verification with such a time would look recent for hours. In that
+    /// case, this function returns the wall-clock time instead.
+    pub fn present(&self) -> HybridTime {
+        let now = self.context().now();
+        match self.is_in_future(now) {
+            true => HybridTime::from_millis(self.context().clock.wall().0),
+            false => now,
+        }
+    }
+
+    /// Runs a repair round among the live replicas of a partition. If all replicas are up, also
+    /// purges old tombstones.
+    pub(super) async fn run_round(
+        &self,
+        partition: Partition,
+    ) -> Result<RoundOutcome, ReplicationError> {
+        let scope = self.scope(partition)?;
+        let mut replicas = self.replicas(&scope);
+        if is_planted(Mutation::FallbackInProof) {
+            let replica_set = scope.replica_set();
+            let up = replica_set.all().iter().copied().filter(|node| self.is_up(*node));
+            replicas = up.take(replicas.len()).collect();
+        }
+        let live: Vec<NodeId> =
+            replicas.iter().copied().filter(|replica| self.is_up(*replica)).collect();
+        let by_age = is_planted(Mutation::PurgeByAge);
+        let watermarks = match by_age {
+            true => self.purge_fence_if_due(partition).await?.map(PurgeWatermarks::from),
+            false => self.sync_and_fence(&scope, &live, &replicas).await?,
+        };
+        probe::crash_point("fence raised, partition not verified yet");
+        // All writes admitted below the fences are durable, and every exchange starts after this
+        // point.
+        let requested_at = self.requested_at.lock().unwrap_or_default();
+        // The verification must not predate the operator's request, regardless of clock skew.
+        let at = self.present().max(requested_at);
+        let exchanges = self.exchange_pairs(&scope, &live).await?;
+        let in_sync = in_sync_replicas(&live, &exchanges.complete, &exchanges.missing);
+        let verification = Verification {
+            at,
+            copies: in_sync,
+            owners: replicas.iter().copied().collect(),
+            missing: exchanges.missing.values().sum(),
+        };
+        let (full, agreed) = (verification.is_full(), verification.copies.len() == live.len());
+        self.publish_verification(&scope, verification).await?;
+        probe::crash_point("partition verified, tombstones not purged yet");
+        // A purge requires equal rows but not complete object data. Some data may be permanently
+        // lost, and orphaned extents are freed only when the watermark rises.
+        let may_purge = all_pairs_exchanged(&live, &exchanges.complete)
+            && scope.may_purge(replicas.len(), &live);
+        if let (true, Some(watermarks)) = (may_purge || by_age, watermarks) {
+            self.purge_all(&scope, &replicas, watermarks).await;
+        }
+        let outcome = if agreed && !exchanges.failed {
+            RoundOutcome::Verified
+        } else {
+            RoundOutcome::Incomplete
+        };
+        let label = match (outcome, full) {
+            (RoundOutcome::Verified, true) => "proven",
+            (RoundOutcome::Verified, false) => "owners away",
+            (RoundOutcome::Incomplete, _) => "left undone",
+        };
+        metrics::ROUNDS.with_label_values(&[label]).inc();
+        Ok(outcome)
+    }
+
+    /// Raises the fence if a purge is due, which is the first step of the purge. The replicas are
+    /// synchronized first, so that a replica that was down for longer than the purge lag catches
+    /// up. The order matters because each Paxos-decided row below the fence can be repaired only by
+    /// a separate Paxos round.
+    async fn sync_and_fence(
+        &self,
+        scope: &PartitionScope,
+        live: &[NodeId],
+        replicas: &[NodeId],
+    ) -> Result<Option<PurgeWatermarks>, ReplicationError> {
+        if live == replicas && self.purge_fence_if_due(scope.partition).await?.is_some() {
+            let exchanges = self.exchange_pairs(scope, live).await?;
+            if !all_pairs_exchanged(live, &exchanges.complete) {
+                probe::sometimes("diverged replicas delay the fence");
+                return Ok(None);
+            }
+        }
+        Ok(self.raise_fences(scope, replicas).await)
+    }
+
+    async fn exchange_pairs(
+        &self,
+        scope: &PartitionScope,
+        live: &[NodeId],
+    ) -> Result<ExchangeResults, ReplicationError> {
+        let me = self.me();
+        let mut exchanges = ExchangeResults::default();
+        for (index, &one) in live.iter().enumerate() {
+            for &other in &live[index + 1..] {
+                let result = match (one == me, other == me) {
+                    (true, _) => self.exchange(scope, other).await,
+                    (_, true) => self.exchange(scope, one).await.map(swap_sides),
+                    _ => self.delegate_exchange(scope, one, other).await,
+                };
+                exchanges.record(scope.partition, (one, other), result);
+                self.pause_for(Duration::ZERO).await;
+            }
+        }
+        if live.contains(&me) {
+            exchanges.missing.insert(me, self.missing_rows(scope.partition).await?);
+        }
+        Ok(exchanges)
+    }
+
+    async fn delegate_exchange(
+        &self,
+        scope: &PartitionScope,
+        one: NodeId,
+        other: NodeId,
+    ) -> Result<ExchangeReport, ReplicationError> {
+        let operation = RepairOperation::ExchangeWith { peer: other };
+        let (reply, _) = self
+            .call_with_timeout(scope, one, operation, Bytes::new(), DELEGATED_EXCHANGE_TIMEOUT)
+            .await?;
+        match reply {
+            RepairReply::ExchangeSummary { report } => Ok(report),
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// Stores a verification locally and on the other live replicas. Remote failures are ignored,
+    /// because a later round sends a new verification.
+    async fn publish_verification(
+        &self,
+        scope: &PartitionScope,
+        verification: Verification,
+    ) -> Result<(), ReplicationError> {
+        let others = verification.owners.iter().copied().filter(|replica| *replica != self.me());
+        let others: Vec<NodeId> = others.filter(|replica| self.is_up(*replica)).collect();
+        let requests = others.into_iter().map(|replica| {
+            self.call(
+                scope,
+                replica,
+                RepairOperation::RecordVerification { verification: verification.clone() },
+                Bytes::new(),
+            )
+        });
+        let responses = futures_util::future::join_all(requests);
+        let (stored, _) = futures_util::future::join(
+            self.verifications.record(scope.partition, verification.clone()),
+            responses,
+        )
+        .await;
+        stored
+    }
+
+    /// Returns the fence for a purge if one is worthwhile now. That is the case if there are
+    /// tombstones, or if the watermark is so old that orphaned extents may be waiting for it to
+    /// rise before they can be freed.
+    pub(super) async fn purge_fence_if_due(
+        &self,
+        partition: Partition,
+    ) -> Result<Option<HybridTime>, ReplicationError> {
+        let layout = self.coordinator.layout()?;
+        let is_moving = !layout.shift(partition).is_none_or(Reassignment::is_over);
+        if is_moving {
+            // An outgoing or incoming replica may not have received the deletes.
+            return Ok(None);
+        }
+        let lag = u64::try_from(self.settings.purge_lag.as_millis()).unwrap_or(u64::MAX);
+        let now = self.present().millis().min(self.context().clock.wall().0);
+        let fence = HybridTime::from_millis(now.saturating_sub(lag));
+        let limits = self.local_status().of(partition).ground;
+        // Do not delay the first verification with a purge.
+        let first = self.verifications.inspect(partition, |state| state.is_none());
+        if first || fence <= limits.purged || fence <= limits.fence {
+            return Ok(None);
+        }
+        let old = fence.millis().saturating_sub(limits.purged.millis()) > lag;
+        let trees = self.rows().scan_with(move |meta| local::read_trees(meta, partition));
+        Ok((old || trees.await?.tombstones > 0).then_some(fence))
+    }
+
+    /// Makes every replica raise its watermark and erase the tombstones below it, which is the last
+    /// step of a purge. A replica that fails adopts the watermark in its next exchange.
+    async fn purge_all(
+        &self,
+        scope: &PartitionScope,
+        replicas: &[NodeId],
+        watermarks: PurgeWatermarks,
+    ) {
+        let purging = replicas.iter().map(|replica| async move {
+            if *replica == self.me() {
+                // The other replicas make the same check when they receive the request.
+                let is_reassigned = self.scope(scope.partition)?.epoch() != scope.epoch();
+                if is_reassigned && !is_planted(Mutation::PurgeAfterReassignment) {
+                    return Err(ReplicationError::Moved);
+                }
+                return self.purge(scope.partition, watermarks).await.map(drop);
+            }
+            self.call(scope, *replica, RepairOperation::Purge { purge: watermarks }, Bytes::new())
+                .await
+                .map(drop)
+        });
+        for purged in futures_util::future::join_all(purging).await {
+            if let Err(error) = purged {
+                let partition = scope.partition;
+                log::warn!(
+                    %partition,
+                    %error,
+                    "purge failed on a replica; it will catch up in its next exchange"
+                );
+            }
+        }
+    }
+}
+
+/// Returns the report from the other replica's point of view.
+fn swap_sides(report: ExchangeReport) -> ExchangeReport {
+    ExchangeReport {
+        missing_local: report.missing_remote,
+        missing_remote: report.missing_local,
+        ..report
+    }
+}

@@ -1,0 +1,410 @@
+//! The repair scheduler. It runs continuously, spreads repair rounds over the repair interval, and
+//! yields to client traffic.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+
+use crate::tables::replica::error::ReplicationError;
+use crate::tables::replica::replica_set::ReplicaSet;
+use quorate_base::causality::HybridTime;
+use quorate_base::env::{NextStep, Step, Worker, log};
+use quorate_base::ring::{Layout, LayoutVersion, Partition};
+use quorate_base::types::NodeId;
+
+use super::inventory::{Inventory, NodeReport, PartitionRedundancy};
+use super::message::{OperatorCommand, RepairOperation, RepairReply};
+use super::metrics;
+use super::priority::{Redundancy, RoundOutcome, Urgency};
+use super::service::{PartitionScope, Repair, unexpected};
+use super::verification::Verification;
+
+/// The maximum number of repair rounds that one node drives concurrently.
+const CONCURRENT_ROUNDS_MAX: u64 = 4;
+
+/// The interval at which the schedule is checked when nothing wakes the worker.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The delay before a failed computation of the Merkle leaves is retried.
+const LEAF_RETRY_DELAY: Duration = Duration::from_secs(30);
+
+/// The maximum pause between two routine repair rounds.
+const ROUND_SPACING_MAX: Duration = Duration::from_secs(2);
+
+/// The time that must pass after a partition was last marked as diverged before it is repaired.
+const QUIET_PERIOD: Duration = Duration::from_secs(2);
+
+/// The time for which a partial verification is accepted while all replicas are up.
+const PARTIAL_VERIFICATION_MAX_AGE: Duration = Duration::from_secs(10);
+
+/// The timeout for a peer's inventory report.
+const INVENTORY_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Repair {
+    /// Returns two workers. One schedules repair rounds, and the other builds or checks the Merkle
+    /// leaves. Both stop when this service is dropped.
+    pub fn workers(self: &Arc<Self>) -> [Worker; 2] {
+        let rounds: Step<(Weak<Self>, ObservedState)> = |(repair, observed)| {
+            async move { Some(repair.upgrade()?.start_due_rounds(observed)) }.boxed()
+        };
+        let count: Step<Weak<Self>> = |repair| {
+            async move {
+                let result = repair.upgrade()?.build_or_check_leaves().await;
+                let error = result.as_ref().err()?;
+                log::error!(%error, "failed to compute the Merkle leaves");
+                Some(NextStep::after(LEAF_RETRY_DELAY).telling(&result))
+            }
+            .boxed()
+        };
+        let this = || Arc::downgrade(self);
+        [
+            Worker::new("repair", NextStep::now(), (this(), ObservedState::default()), rounds)
+                .counting("rounds", || metrics::ROUNDS.with_label_values(&["proven"]).get()),
+            Worker::new("count of leaves", NextStep::now(), this(), count),
+        ]
+    }
+
+    fn start_due_rounds(self: &Arc<Self>, observed: &mut ObservedState) -> NextStep {
+        self.observe_cluster(observed);
+        if let Some(pause) = self.start_next_round() {
+            return NextStep::after(pause);
+        }
+        self.update_gauges();
+        NextStep::called(&self.wake).within(POLL_INTERVAL)
+    }
+
+    /// Returns the partitions for which this node runs the repair rounds. A node runs the rounds of
+    /// a partition if it is the first live replica.
+    fn driven_partitions<'a>(&'a self, layout: &'a Layout) -> impl Iterator<Item = Partition> + 'a {
+        let replication_factor = self.max_replication_factor();
+        layout.all_partitions().filter(move |partition| {
+            let replica_set = ReplicaSet::of(layout, *partition);
+            let first = replica_set
+                .owners(replication_factor)
+                .iter()
+                .copied()
+                .find(|replica| self.is_up(*replica));
+            first == Some(self.me())
+        })
+    }
+
+    fn redundancy(&self, partition: Partition, now_millis: u64) -> Redundancy {
+        let age = |at: HybridTime| Duration::from_millis(now_millis.saturating_sub(at.millis()));
+        // Another replica may have run a round during a third node's outage, even if this node
+        // never noticed the outage. No restart announcement reports that case.
+        let is_outdated = |verification: &Verification| {
+            !verification.is_full()
+                && age(verification.at) >= PARTIAL_VERIFICATION_MAX_AGE
+                && verification.owners.iter().all(|replica| self.is_up(*replica))
+        };
+        self.verifications.inspect(partition, |state| Redundancy {
+            replicas: state.map_or(0, |state| state.last.copies.len()),
+            age: state.filter(|it| !is_outdated(&it.last)).map(|state| age(state.last.at)),
+        })
+    }
+
+    /// Starts the next repair round if one is due. Returns the delay before another round may
+    /// start.
+    fn start_next_round(self: &Arc<Self>) -> Option<Duration> {
+        let paused = self.paused.load(Ordering::Acquire) || !self.built.load(Ordering::Acquire);
+        if paused
+            || self.counters.rounds_in_progress.load(Ordering::Acquire) >= CONCURRENT_ROUNDS_MAX
+        {
+            return None;
+        }
+        let layout = self.coordinator.layout().ok()?;
+        let clock = &self.context().clock;
+        let (now, wall) = (clock.monotonic(), clock.wall().0);
+        let driven_partitions: Vec<Partition> = self.driven_partitions(&layout).collect();
+        let states = driven_partitions
+            .iter()
+            .map(|partition| (*partition, self.redundancy(*partition, wall)));
+        let (partition, due) = self.schedule.lock().next(now, self.settings.interval, states)?;
+        self.counters.rounds_in_progress.fetch_add(1, Ordering::AcqRel);
+        let repair = Arc::downgrade(self);
+        let round = async move {
+            let Some(repair) = repair.upgrade() else { return };
+            let outcome = repair.run_round(partition).await.unwrap_or_else(|error| {
+                log::debug!(%partition, %error, "repair round failed");
+                RoundOutcome::Incomplete
+            });
+            let now = repair.context().clock.monotonic();
+            repair.schedule.lock().record_outcome(partition, now, outcome);
+            repair.counters.rounds_in_progress.fetch_sub(1, Ordering::AcqRel);
+            repair.wake.notify_one();
+        };
+        self.context().tasks.spawn("repair round", round.boxed()).detach();
+        let rounds = u32::try_from(driven_partitions.len()).unwrap_or(u32::MAX).max(1);
+        let spread = (self.settings.interval / 2 / rounds).min(ROUND_SPACING_MAX);
+        Some(if due == Urgency::Routine { spread } else { Duration::ZERO }.max(self.backpressure()))
+    }
+
+    /// Schedules an early repair of all partitions shared with `peer`.
+    pub(super) fn expedite_shared_with(&self, peer: NodeId) {
+        let Ok(layout) = self.coordinator.layout() else { return };
+        let replication_factor = self.max_replication_factor();
+        let shared = ReplicaSet::partitions_of(&layout, peer, replication_factor);
+        let mut schedule = self.schedule.lock();
+        for partition in shared {
+            if ReplicaSet::of(&layout, partition).is_owner(self.me(), replication_factor) {
+                schedule.expedite(partition);
+            }
+        }
+        drop(schedule);
+        self.wake.notify_one();
+    }
+
+    /// Schedules an early repair of one partition.
+    pub(super) fn expedite_partition(&self, partition: Partition) {
+        self.schedule.lock().expedite(partition);
+        self.wake.notify_one();
+    }
+
+    /// Schedules an early repair of the partitions that are marked as diverged.
+    fn expedite_diverged(self: &Arc<Self>, layout: &Arc<Layout>) {
+        for partition in self.coordinator.diverged.take_quiet(QUIET_PERIOD) {
+            let replica_set = ReplicaSet::of(layout, partition);
+            let replicas = replica_set.owners(self.max_replication_factor());
+            let Some(driver) = replicas.iter().copied().find(|replica| self.is_up(*replica)) else {
+                continue;
+            };
+            if driver == self.me() {
+                self.expedite_partition(partition);
+                continue;
+            }
+            let (repair, layout) = (Arc::downgrade(self), Arc::clone(layout));
+            let notify = async move {
+                let Some(repair) = repair.upgrade() else { return };
+                let scope = PartitionScope { layout, partition };
+                if repair
+                    .call(&scope, driver, RepairOperation::Expedite, Bytes::new())
+                    .await
+                    .is_err()
+                {
+                    // Mark the partition again, because another node may be the driver at the next
+                    // attempt.
+                    repair.coordinator.diverged.mark(partition);
+                }
+            };
+            self.context().tasks.spawn("repair hurry", notify.boxed()).detach();
+        }
+    }
+
+    /// Schedules an early repair of one partition, or of all partitions if `partition` is `None`.
+    pub(super) fn expedite(
+        &self,
+        partition: Option<Partition>,
+        since: HybridTime,
+    ) -> Result<(), ReplicationError> {
+        let layout = self.coordinator.layout()?;
+        let mut schedule = self.schedule.lock();
+        match partition {
+            Some(partition) => schedule.expedite(partition),
+            None => layout.all_partitions().for_each(|partition| schedule.expedite(partition)),
+        }
+        *self.requested_at.lock() = Some(since);
+        drop(schedule);
+        self.wake.notify_one();
+        Ok(())
+    }
+
+    /// Raises the local fence of these partitions to `fence`, so that older client writes and Paxos
+    /// rounds are rejected.
+    ///
+    /// # Errors
+    /// Returns an error if the fence cannot be stored.
+    pub async fn fence_own(
+        &self,
+        partitions: &[Partition],
+        fence: HybridTime,
+    ) -> Result<(), ReplicationError> {
+        let watermarks = &self.local_status().floors;
+        let raised = partitions.iter().map(|partition| watermarks.raise_fence(*partition, fence));
+        futures_util::future::try_join_all(raised).await.map(drop)
+    }
+
+    /// Notifies all other members that this node has started and may have missed writes.
+    fn announce_restart(self: &Arc<Self>, layout: &Arc<Layout>) {
+        for member in layout.members().iter().filter(|member| member.node != self.me()) {
+            let (repair, peer) = (Arc::downgrade(self), member.node);
+            let scope = PartitionScope { layout: Arc::clone(layout), partition: Partition(0) };
+            let announce = async move {
+                let Some(repair) = repair.upgrade() else { return };
+                if let Err(error) =
+                    repair.call(&scope, peer, RepairOperation::Restarted, Bytes::new()).await
+                {
+                    log::debug!(
+                        %peer,
+                        %error,
+                        "failed to announce this node's restart to a peer"
+                    );
+                }
+            };
+            self.context().tasks.spawn("repair hello", announce.boxed()).detach();
+        }
+        self.expedite_shared_with(self.me());
+    }
+
+    /// Updates the verification gauges for this node's partitions.
+    fn update_gauges(&self) {
+        let Ok(layout) = self.coordinator.layout() else { return };
+        let replication_factor = self.max_replication_factor();
+        let now = self.context().clock.wall().0;
+        let fresh = u64::try_from(self.settings.fresh().as_millis()).unwrap_or(u64::MAX);
+        let (mut verified, mut oldest) = (0, Some(0));
+        for partition in ReplicaSet::partitions_of(&layout, self.me(), replication_factor) {
+            let full =
+                self.verifications.inspect(partition, |state| state.and_then(|state| state.full));
+            let age = full.map(|at| now.saturating_sub(at.millis()));
+            verified += i64::from(age.is_some_and(|age| age <= fresh));
+            oldest = oldest.and_then(|oldest: u64| Some(oldest.max(age?)));
+        }
+        metrics::PARTITIONS_VERIFIED.set(verified);
+        let seconds = oldest.map(|millis| i64::try_from(millis / 1_000).unwrap_or(i64::MAX));
+        metrics::OLDEST_VERIFICATION.set(seconds.unwrap_or(-1));
+    }
+
+    /// Replaces a future timestamp in a command with the current time. Peers must produce
+    /// verifications later than that timestamp, and this node's HLC may be far ahead of its wall
+    /// clock.
+    fn clamp_command_time(&self, command: OperatorCommand) -> OperatorCommand {
+        match command {
+            OperatorCommand::Start { partition, since } if self.is_in_future(since) => {
+                OperatorCommand::Start { partition, since: self.present() }
+            }
+            command => command,
+        }
+    }
+
+    /// Sends `command` to all live members and returns their combined inventory. Members that do
+    /// not respond within one second are omitted.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::NoLayout`] before `cluster init`, or an error if local storage
+    /// fails.
+    pub async fn inventory(&self, command: OperatorCommand) -> Result<Inventory, ReplicationError> {
+        let layout = self.coordinator.layout()?;
+        let command = self.clamp_command_time(command);
+        self.apply_command(command).await?;
+        let scope = PartitionScope { layout: Arc::clone(&layout), partition: Partition(0) };
+        let others = layout.members().iter().map(|member| member.node);
+        let others = others.filter(|node| *node != self.me() && self.is_up(*node));
+        let requests = others.map(|peer| {
+            let operation = match command {
+                OperatorCommand::Tell => RepairOperation::Inventory,
+                command => RepairOperation::Control { command },
+            };
+            let scope = &scope;
+            async move {
+                let request =
+                    self.call_with_timeout(scope, peer, operation, Bytes::new(), INVENTORY_TIMEOUT);
+                let report: Result<NodeReport, ReplicationError> = match request.await? {
+                    (RepairReply::Inventory { report }, _) => Ok(report),
+                    (other, _) => Err(unexpected(&other)),
+                };
+                report.map(|report| (peer, report))
+            }
+        });
+        let reports = futures_util::future::join_all(requests).await;
+        let mut reports: BTreeMap<NodeId, NodeReport> = reports.into_iter().flatten().collect();
+        reports.insert(self.me(), self.build_report().await?);
+        let replication_factor = self.max_replication_factor();
+        let expected = layout.all_partitions().map(|partition| {
+            (
+                partition,
+                ReplicaSet::of(&layout, partition)
+                    .owners(replication_factor)
+                    .iter()
+                    .copied()
+                    .collect(),
+            )
+        });
+        Ok(Inventory::assemble(expected, reports))
+    }
+
+    /// Returns whether the replicas of every partition were verified to hold the same rows after
+    /// `time`. The object data of some rows may still be lost.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Repair::inventory`].
+    pub async fn is_proven_since(&self, time: HybridTime) -> Result<bool, ReplicationError> {
+        let report = self.inventory(OperatorCommand::Tell).await?;
+        let is_verified = |partition: &PartitionRedundancy| {
+            // A purge also verifies the rows up to its watermark, even if object data is lost.
+            let purged = self.purged(partition.partition);
+            partition.fully_proven_at.max(Some(purged)) > Some(time)
+        };
+        Ok(report.partitions.iter().all(is_verified))
+    }
+}
+
+/// The cluster state that the scheduler observed on its previous run.
+#[derive(Default)]
+struct ObservedState {
+    announced: bool,
+    up: BTreeMap<NodeId, bool>,
+    /// The layout version and the highest replication factor for which the verifications were last
+    /// checked.
+    checked: Option<(LayoutVersion, usize)>,
+    /// The partitions that were being reassigned in that layout version.
+    moving: BTreeSet<Partition>,
+}
+
+impl Repair {
+    /// Reacts to cluster events. Announces this node's start once, and schedules early repairs for
+    /// diverged or reassigned partitions and for peers that have returned.
+    fn observe_cluster(self: &Arc<Self>, observed: &mut ObservedState) {
+        self.discard_future_timestamps();
+        let Ok(layout) = self.coordinator.layout() else { return };
+        if !std::mem::replace(&mut observed.announced, true) {
+            self.announce_restart(&layout);
+        }
+        self.expedite_diverged(&layout);
+        self.expedite_reassigned(&layout, observed);
+        for node in layout.members().iter().map(|member| member.node) {
+            let now = self.is_up(node);
+            if observed.up.insert(node, now) == Some(false) && now {
+                self.expedite_shared_with(node);
+            }
+        }
+    }
+
+    /// Schedules the partitions whose reassignment has just ended, or whose last verification is
+    /// for a different replica set. They would otherwise stay unverified until the next routine
+    /// round.
+    fn expedite_reassigned(&self, layout: &Layout, observed: &mut ObservedState) {
+        let replication_factor = self.max_replication_factor();
+        if observed.checked.replace((layout.version(), replication_factor))
+            == Some((layout.version(), replication_factor))
+        {
+            return;
+        }
+        let reassignments =
+            layout.course().shifts.iter().filter(|(_, it)| layout.course().waits_for(it));
+        let moving = reassignments.map(|(partition, _)| *partition).collect();
+        let moved = std::mem::replace(&mut observed.moving, moving);
+        for partition in ReplicaSet::partitions_of(layout, self.me(), replication_factor) {
+            let replica_set = ReplicaSet::of(layout, partition);
+            let is_outdated = self.verifications.inspect(partition, |state| {
+                state.is_some_and(|state| {
+                    !state.last.matches_replicas(replica_set.owners(replication_factor))
+                })
+            });
+            if (is_outdated || moved.contains(&partition)) && !observed.moving.contains(&partition)
+            {
+                self.schedule.lock().expedite(partition);
+            }
+        }
+    }
+
+    /// Drops verifications and repair requests that have future timestamps, which come from a clock
+    /// that was ahead. They would otherwise count as the latest until that time arrives.
+    fn discard_future_timestamps(&self) {
+        self.verifications.forget(|at| self.is_in_future(at));
+        self.requested_at.lock().take_if(|request| self.is_in_future(*request));
+    }
+}

@@ -1,0 +1,60 @@
+//! Resolution of contested rows. A row is contested if this node cannot accept the value that other
+//! replicas hold, because of a Paxos promise or the partition's fence. A new Paxos round then
+//! rewrites the row.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+
+use crate::tables::paxos::{CONFLICTS_RESOLVED, Coordinator};
+use crate::tables::replica::error::ReplicationError;
+use crate::tables::replica::mode::ReplicationMode;
+use crate::tables::replica::repair_queue::ContestedRow;
+use crate::tables::replica::row_key::RowKey;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{NextStep, Step, Worker, log};
+
+/// The delay before a failed resolution is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+impl Coordinator {
+    /// Returns the worker that resolves the rows that anti-entropy could not repair.
+    pub(super) fn contested_row_worker(&self) -> Worker {
+        let step: Step<Self> = |coordinator| coordinator.resolve_contested_rows().map(Some).boxed();
+        Worker::new("settling", self.replica.contested_rows.when_enqueued(), self.clone(), step)
+            .counting("rows", || CONFLICTS_RESOLVED.get())
+    }
+
+    async fn resolve_contested_rows(&self) -> NextStep {
+        let contested = &self.replica.contested_rows;
+        let mut result = Ok(());
+        for (row, details) in contested.all() {
+            match self.resolve_contested_row(&row, details).await {
+                Ok(()) => contested.remove(&row),
+                Err(error) => {
+                    log::debug!(%error, "deferred the resolution of a contested row");
+                    result = Err(error);
+                }
+            }
+        }
+        contested.next(RETRY_DELAY).telling(&result)
+    }
+
+    async fn resolve_contested_row(
+        &self,
+        row: &RowKey,
+        details: ContestedRow,
+    ) -> Result<(), ReplicationError> {
+        if is_planted(Mutation::NeverSettled) {
+            return Ok(());
+        }
+        // If the bucket no longer uses Paxos, the next exchange repairs the row like any other.
+        let mode = self.replica.replication_mode(row.table, &row.routing);
+        if matches!(mode, ReplicationMode::Unknown | ReplicationMode::Rounds(_)) {
+            self.rewrite_latest(row, usize::from(details.n), details.tombstone).await?;
+        }
+        // The next exchange delivers the rewritten value to the remaining replicas.
+        self.diverged.mark(details.partition);
+        Ok(())
+    }
+}

@@ -1,0 +1,355 @@
+//! Repair of corrupt local rows, and a scrubber that finds corrupt rows before a client reads them.
+//!
+//! # Failure handling
+//! - *Another replica has the same record.* Its inline bytes replace the local ones.
+//! - *Another replica has a newer record.* That record is merged together with its inline bytes.
+//! - *A replica is unreachable.* It may be the only one with the data, so the local row stays
+//!   unreadable and the repair is retried.
+//! - *A replica is being rebuilt.* The repair does not wait for that rebuild, because the rebuild
+//!   waits for this node. The data that the rebuilding replica already holds is valid, and no other
+//!   node can supply what that replica lost.
+//! - *All replicas respond, and none has this record or a newer one.* The write reached only this
+//!   disk and is lost. No quorum acknowledged it. Its record would permanently shadow the readable
+//!   value on every replica, so this node erases the row and logs an error. Anti-entropy then
+//!   restores the row from the other replicas.
+//! - *A Paxos round wrote the record very recently.* The record may still be in flight to the other
+//!   replicas, so it is not erased until the maximum time in flight has passed.
+//! - *There is no other replica (replication factor 1).* The row remains, and reads report the
+//!   corruption.
+//! - *The record itself cannot be decoded.* Another replica's record replaces it if the replacement
+//!   covers all writes in the corrupt record, or has the same or a higher ballot. Otherwise the
+//!   corrupt record remains, because erasing it could lose unknown data.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+
+use crate::tables::quorum::level::Level;
+use crate::tables::quorum::plan::ReplicaPlan;
+use crate::tables::replica::digest::digest_of;
+use crate::tables::replica::error::ReplicationError;
+use crate::tables::replica::hooks::{RowWrite, WritePurpose};
+use crate::tables::replica::message::{ReadDetail, ReplicaReply, ReplicaRequest, WireRowKey};
+use crate::tables::replica::read::RowContents;
+use crate::tables::replica::row_format::{RowFlags, record_of};
+use crate::tables::replica::row_key::RowKey;
+use crate::tables::replica::table::TableId;
+use quorate_base::env::{NextStep, Step, Worker, log, metrics};
+use quorate_base::ring::Partition;
+use quorate_base::types::NodeId;
+use quorate_store::{Family, KeyRange, MetaStore, Visit, next_prefix};
+
+use crate::tables::paxos::Coordinator;
+
+static REPAIRED_ROWS: std::sync::LazyLock<prometheus::IntCounterVec> = std::sync::LazyLock::new(
+    || {
+        metrics::counters(
+            "quorate_inline_mended_total",
+            "Number of corrupt rows handled on this node. The outcome label is mended (repaired) or \
+         lost (no other replica holds the write).",
+            &["outcome"],
+        )
+    },
+);
+
+static CORRUPT_ROWS: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
+    metrics::gauge(
+        "quorate_inline_damaged_rows",
+        "Number of corrupt rows on this node that await repair.",
+    )
+});
+
+/// The delay before a failed repair is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// An upper bound on the time for which an `Accept` can be in flight.
+const ACCEPT_FLIGHT_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The tables with client data that are scrubbed. Each entry gives the table, the column family
+/// that holds the data, and the kind of read that verifies it.
+const SCRUBBED_TABLES: [(TableId, Family, ReadDetail); 4] = [
+    (TableId::Objects, Family::Inline, ReadDetail::RecordAndBytes),
+    (TableId::Versions, Family::Versions, ReadDetail::Record),
+    (TableId::Kv, Family::Kv, ReadDetail::Record),
+    (TableId::Registers, Family::Registers, ReadDetail::Record),
+];
+
+/// The scrub interval divided by this number is the delay before the first scrub. The first scrub
+/// runs early because many nodes restart before a full interval has elapsed.
+const FIRST_SCRUB_DIVISOR: u32 = 16;
+
+/// The number of rows per scrub page. The scrubber sleeps for at least `PAGE_PAUSE` after each
+/// page.
+const PAGE_ROWS: usize = 256;
+const PAGE_PAUSE: Duration = Duration::from_millis(20);
+
+/// The outcome of an attempt to repair a row.
+enum RepairOutcome {
+    /// The row is intact.
+    Repaired,
+    /// The write was lost, and the row was erased.
+    Lost,
+    /// A replica that may have the data is unreachable, or there is no other replica.
+    Deferred,
+}
+
+impl Coordinator {
+    /// Returns the workers that maintain this node's rows. The scrubber checks all rows once per
+    /// `interval`, and a zero interval disables it.
+    #[must_use]
+    pub fn workers(&self, interval: Duration) -> Vec<Worker> {
+        let mut workers = vec![self.row_repair_worker(), self.contested_row_worker()];
+        if !interval.is_zero() {
+            workers.push(self.row_scrubber(interval));
+        }
+        workers
+    }
+
+    /// Returns the worker that repairs corrupt local rows.
+    fn row_repair_worker(&self) -> Worker {
+        let step: Step<Self> = |coordinator| coordinator.repair_corrupt_rows().map(Some).boxed();
+        Worker::new("mending", self.replica.corrupt_rows().when_enqueued(), self.clone(), step)
+            .counting("rows", || REPAIRED_ROWS.with_label_values(&["mended"]).get())
+    }
+
+    async fn repair_corrupt_rows(&self) -> NextStep {
+        let queue = self.replica.corrupt_rows();
+        for (row, partition) in queue.all() {
+            self.repair_and_record(&row, partition).await;
+        }
+        CORRUPT_ROWS.set(i64::try_from(queue.count()).unwrap_or(i64::MAX));
+        queue.next(RETRY_DELAY)
+    }
+
+    async fn repair_and_record(&self, row: &RowKey, partition: Partition) {
+        let outcome = match self.repair_row(row, partition).await {
+            Ok(RepairOutcome::Repaired) => "mended",
+            Ok(RepairOutcome::Lost) => "lost",
+            Ok(RepairOutcome::Deferred) => return,
+            Err(error) => {
+                log::debug!(%error, "deferred the repair of a corrupt row");
+                return;
+            }
+        };
+        REPAIRED_ROWS.with_label_values(&[outcome]).inc();
+        self.replica.corrupt_rows().remove(row);
+    }
+
+    async fn repair_row(
+        &self,
+        row: &RowKey,
+        partition: Partition,
+    ) -> Result<RepairOutcome, ReplicationError> {
+        let key = row.stored(partition);
+        let Some(value) = self.replica.rows().get(row.table.family(), &key)? else {
+            return Ok(RepairOutcome::Repaired);
+        };
+        if self.replica.fetch(row, partition, ReadDetail::RecordAndBytes).await.is_ok() {
+            return Ok(RepairOutcome::Repaired);
+        }
+        let (record, flags) = (record_of(&value), RowFlags::of(&value));
+        let plan = ReplicaPlan::for_row(&self.layout, row, usize::from(flags.n), Level::All)?;
+        let others = plan.owners.iter().filter(|replica| **replica != self.context.node);
+        let requests = others.map(|&replica| self.fetch_for_repair(replica, &plan, row));
+        let responses = futures_util::future::join_all(requests).await;
+        let (mut responded, all, mut failure) = (0, responses.len(), None);
+        for remote in responses.into_iter().flatten() {
+            responded += 1;
+            // Continue after an error, because the next replica may have the data.
+            failure = self.repair_from(row, &plan, &record, remote).await.err().or(failure);
+        }
+        if self.replica.fetch(row, partition, ReadDetail::RecordAndBytes).await.is_ok() {
+            return Ok(RepairOutcome::Repaired);
+        }
+        if let Some(error) = failure {
+            return Err(error);
+        }
+        let is_in_flight = self.is_recent_decision(row, &record)?;
+        if responded < all || all == 0 || !plan.is_owner(self.context.node) || is_in_flight {
+            return Ok(RepairOutcome::Deferred);
+        }
+        log::error!(
+            partition = partition.as_u32(),
+            key = %String::from_utf8_lossy(&row.sort),
+            "lost a write: its data is corrupt on this disk and no other replica holds it"
+        );
+        if !self.replica.erase(row, plan.partition, Some(digest_of(&record))).await? {
+            return Ok(RepairOutcome::Deferred);
+        }
+        self.diverged.mark(plan.partition);
+        Ok(RepairOutcome::Lost)
+    }
+
+    /// Returns whether Paxos wrote the record so recently that it may still be in flight to other
+    /// replicas. This node's accept may then still count toward a majority.
+    fn is_recent_decision(&self, row: &RowKey, record: &Bytes) -> Result<bool, ReplicationError> {
+        let facts = self.replica.schema(row.table)?.record_info(record)?;
+        let age = self.context.now().millis().saturating_sub(facts.ballot.time.millis());
+        Ok(facts.lineage.is_some() && u128::from(age) < ACCEPT_FLIGHT_TIME_MAX.as_millis())
+    }
+
+    /// Reads a row and its inline bytes from another replica. Returns `None` if the read fails.
+    async fn fetch_for_repair(
+        &self,
+        replica: NodeId,
+        plan: &ReplicaPlan,
+        row: &RowKey,
+    ) -> Option<RowContents> {
+        let (layout, row) = (plan.keepers.epoch().0, WireRowKey::of(row));
+        let response =
+            self.call_replica(replica, &ReplicaRequest::Rescue { layout, row }, Bytes::new()).await;
+        match response {
+            Ok((ReplicaReply::Row { record }, inline)) => Some(RowContents { record, inline }),
+            Ok((other, _)) => {
+                log::debug!(%replica, ?other, "replica could not supply a row for repair");
+                None
+            }
+            Err(error) => {
+                log::debug!(%replica, %error, "replica could not supply a row for repair");
+                None
+            }
+        }
+    }
+
+    /// Restores the inline bytes from another replica's copy of the same record, or merges that
+    /// replica's newer record.
+    async fn repair_from(
+        &self,
+        row: &RowKey,
+        plan: &ReplicaPlan,
+        record: &Bytes,
+        remote: RowContents,
+    ) -> Result<(), ReplicationError> {
+        let RowContents { record: Some(theirs), inline } = remote else { return Ok(()) };
+        if theirs == *record {
+            return self.replica.restore_inline(row, plan.partition, record, &inline).await;
+        }
+        let (partition, n, purpose) = (plan.partition, plan.n, WritePurpose::Repair);
+        let write =
+            RowWrite { row, partition, n, purpose, record: &theirs, inline: &inline, epoch: None };
+        self.replica.write(write).await.map(drop)
+    }
+
+    /// Returns the worker that scrubs this node's small objects, object versions and KV values. It
+    /// first runs one sixteenth of `interval` after startup, and then once per `interval`.
+    fn row_scrubber(&self, interval: Duration) -> Worker {
+        let step: Step<(Self, Duration)> = |(coordinator, interval)| {
+            async move {
+                let result = coordinator.scrub_rows().await;
+                if let Err(error) = &result {
+                    log::error!(%error, "row scrub failed");
+                }
+                Some(NextStep::after(*interval).telling(&result))
+            }
+            .boxed()
+        };
+        let first = NextStep::after(interval / FIRST_SCRUB_DIVISOR);
+        Worker::new("row scrubber", first, (self.clone(), interval), step)
+    }
+
+    async fn scrub_rows(&self) -> Result<(), ReplicationError> {
+        // A node without a layout has no rows.
+        let Ok(layout) = self.layout() else { return Ok(()) };
+        // The scrub visits stored keys, so it goes by home and ignores splits.
+        for partition in layout.partitions().iter() {
+            for (table, family, want) in SCRUBBED_TABLES {
+                self.scrub_partition(partition, table, family, want).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn scrub_partition(
+        &self,
+        partition: Partition,
+        table: TableId,
+        family: Family,
+        want: ReadDetail,
+    ) -> Result<(), ReplicationError> {
+        let mut from = Some(partition.to_be_bytes().to_vec());
+        while let Some(start) = from {
+            let scan = move |meta: &dyn MetaStore| {
+                Ok(read_key_page(meta, table, family, partition, start))
+            };
+            let (rows, next) = self.replica.rows().scan_with(scan).await?;
+            for row in rows {
+                // The read itself queues a corrupt row for repair.
+                let _read = self.replica.fetch_verified(&row, partition, want).await;
+            }
+            from = next;
+            let backpressure = Duration::from_millis(u64::from(self.replica.pause_millis()));
+            self.context.clock.sleep(backpressure.max(PAGE_PAUSE)).await;
+        }
+        Ok(())
+    }
+}
+
+/// A page of row keys, and the key at which the next page starts.
+type RowsPage = (Vec<RowKey>, Option<Vec<u8>>);
+
+/// Returns a page of a partition's row keys and the start of the next page. If a metadata store
+/// block is unreadable, the rest of the partition is skipped.
+fn read_key_page(
+    meta: &dyn MetaStore,
+    table: TableId,
+    family: Family,
+    partition: Partition,
+    start: Vec<u8>,
+) -> RowsPage {
+    let (mut rows, mut next) = (Vec::new(), None);
+    let range = KeyRange { start, end: next_prefix(&partition.to_be_bytes()) };
+    let scanned = meta.scan(family, &range, &mut |key, _| {
+        if rows.len() >= PAGE_ROWS {
+            next = Some(key.to_vec());
+            return Visit::Stop;
+        }
+        let row = Bytes::copy_from_slice(key.get(4..).unwrap_or_default());
+        rows.extend(RowKey::parse(table, &row));
+        Visit::Next
+    });
+    if let Err(error) = scanned {
+        log::error!(%partition, %error, "skipped the rest of a partition during a row scrub");
+    }
+    (rows, next)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use bytes::Bytes;
+
+    use super::read_key_page;
+    use crate::tables::replica::row_key::RowKey;
+    use crate::tables::replica::table::TableId;
+    use quorate_base::ring::Partition;
+    use quorate_store::{Family, ReadOnlyMeta, StoreError};
+
+    #[test]
+    fn corrupt_block_skips_only_the_rest_of_its_partition() {
+        let key = |partition, sort: &'static str| {
+            let routing = Bytes::from_static(&[7; 18]);
+            let row = RowKey { table: TableId::Objects, routing, sort: sort.into() };
+            (Family::Inline, row.stored(partition))
+        };
+        let partitions = [Partition(0), Partition(1), Partition(2)];
+        let sorts = ["a", "b", "c"];
+        let keys = partitions.iter().flat_map(|partition| sorts.map(|sort| key(*partition, sort)));
+        let mut rows: BTreeMap<_, _> = keys.map(|key| (key, Ok(Bytes::from("bytes")))).collect();
+        let reason = "its checksum does not match".to_owned();
+        let corruption = StoreError::Damaged { path: "tables".into(), reason };
+        rows.insert(key(Partition(1), "b"), Err(corruption));
+        let tables = ReadOnlyMeta(rows);
+
+        let found = partitions.map(|partition| {
+            let start = partition.to_be_bytes().to_vec();
+            let (rows, next) =
+                read_key_page(&tables, TableId::Objects, Family::Inline, partition, start);
+            assert_eq!(next, None);
+            rows.len()
+        });
+
+        assert_eq!(found, [3, 1, 3]);
+    }
+}

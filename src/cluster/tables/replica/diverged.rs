@@ -1,0 +1,48 @@
+//! Tracking of partitions whose replicas may have diverged, for example because hints arrived or a
+//! replica missed a write.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use quorate_base::env::{Clock, Monotonic};
+use quorate_base::ring::Partition;
+
+/// The set of diverged partitions. Request handlers add to it, and this node's anti-entropy drains
+/// it.
+pub(crate) struct DivergedPartitions {
+    clock: Arc<dyn Clock>,
+    /// The time at which each partition was last marked. The partition count bounds the size of the
+    /// map.
+    marked_at: Mutex<BTreeMap<Partition, Monotonic>>,
+}
+
+impl DivergedPartitions {
+    /// Creates an empty set.
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
+        Arc::new(Self { clock, marked_at: Mutex::default() })
+    }
+
+    /// Marks the replicas of `partition` as possibly diverged.
+    pub(crate) fn mark(&self, partition: Partition) {
+        self.marked_at.lock().insert(partition, self.clock.monotonic());
+    }
+
+    /// Removes and returns the partitions that have not been marked for `quiet`. While a backlog is
+    /// still arriving, anti-entropy would find only writes that are already in flight.
+    pub(crate) fn take_quiet(&self, quiet: Duration) -> Vec<Partition> {
+        let now = self.clock.monotonic();
+        let mut marked_at = self.marked_at.lock();
+        let ready: Vec<Partition> = marked_at
+            .iter()
+            .filter(|(_, at)| now.since(**at) >= quiet)
+            .map(|(partition, _)| *partition)
+            .collect();
+        for partition in &ready {
+            marked_at.remove(partition);
+        }
+        ready
+    }
+}

@@ -1,0 +1,248 @@
+//! The stored keys of a partition. All partitions of a home share one key prefix, so a scan of a
+//! partition must visit only the partition's own intervals within that prefix.
+
+use bytes::Bytes;
+
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::ring::{Layout, Partition, PartitionBounds, ShardSegment};
+use quorate_store::{Family, KeyRange, MetaStore, StoreError, Visit, next_prefix};
+
+use super::table::TableId;
+
+/// The first bytes of the sort keys in [`TableId::Uploads`], which mark uploads and parts.
+const UPLOAD_KINDS: [&[u8]; 2] = [&[0], &[1]];
+
+/// Returns the possible bytes that precede the object key in the sort keys of `table`.
+fn sort_prefixes(table: TableId) -> &'static [&'static [u8]] {
+    if table == TableId::Uploads { &UPLOAD_KINDS } else { &[&[]] }
+}
+
+/// Divides a sort key of an index table into the bytes before the object key and the rest. The rest
+/// compares with a range boundary exactly as the object key does.
+pub(super) fn split_sort_key(table: TableId, sort: &[u8]) -> (&[u8], &[u8]) {
+    sort.split_at(usize::from(table == TableId::Uploads).min(sort.len()))
+}
+
+/// Returns the first sort key after `from` that belongs to another partition, or `None` if the
+/// partition of `from` stores the rest of the shard.
+pub(in crate::tables) fn end_of_segment(
+    layout: &Layout,
+    table: TableId,
+    routing: &Bytes,
+    from: &[u8],
+) -> Option<Bytes> {
+    if !table.is_index()
+        || layout.splits().shard(routing)?.ranges.len() == 1
+        || is_planted(Mutation::ScanPastRange)
+    {
+        return None;
+    }
+    let (kind, key) = split_sort_key(table, from);
+    // An empty sort key of an upload precedes the first kind.
+    let kind = if kind.is_empty() { sort_prefixes(table)[0] } else { kind };
+    match layout.segment_of_key(routing, key).end {
+        Some(end) => Some([kind, &end].concat().into()),
+        None => sort_prefixes(table).iter().find(|next| **next > kind).map(|it| Bytes::from(*it)),
+    }
+}
+
+/// Returns the intervals of sort keys that a segment covers in an index table, in order. Each has
+/// its first key and the first key after it.
+pub(in crate::tables) fn sort_intervals(
+    segment: &ShardSegment,
+    table: TableId,
+) -> impl Iterator<Item = (Bytes, Option<Bytes>)> + '_ {
+    sort_prefixes(table).iter().map(|kind| {
+        let end = segment.end.as_ref().map(|end| [*kind, &end[..]].concat());
+        let end = end.or_else(|| next_prefix(kind));
+        ([*kind, &segment.start[..]].concat().into(), end.map(Bytes::from))
+    })
+}
+
+/// The sorted, disjoint intervals of keys that a partition stores in one table. The keys consist of
+/// the routing key and the sort key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyIntervals {
+    home: Partition,
+    intervals: Vec<KeyRange>,
+}
+
+impl KeyIntervals {
+    /// Returns the intervals of a partition. They are empty if `layout` has no such partition.
+    #[must_use]
+    pub fn of(layout: &Layout, partition: Partition, table: TableId) -> Self {
+        let intervals = match layout.bounds(partition) {
+            Some(PartitionBounds::Range(segment)) => return Self::of_segment(&segment, table),
+            Some(PartitionBounds::Ring { mut start, end, split_shards }) => {
+                let mut intervals = Vec::new();
+                for routing in split_shards.iter().filter(|_| table.is_index()) {
+                    intervals.push(KeyRange { start, end: Some(routing.to_vec()) });
+                    let Some(after) = next_prefix(routing) else {
+                        return Self { home: partition.home(), intervals };
+                    };
+                    start = after;
+                }
+                intervals.push(KeyRange { start, end });
+                intervals
+            }
+            None => Vec::new(),
+        };
+        Self { home: partition.home(), intervals }
+    }
+
+    /// Returns the intervals of a segment of an index shard.
+    #[must_use]
+    pub fn of_segment(segment: &ShardSegment, table: TableId) -> Self {
+        let interval = |kind: &&[u8]| {
+            let base = [&segment.routing[..], kind].concat();
+            let end = segment.end.as_ref().map(|end| [&base[..], end].concat());
+            let end = end.or_else(|| next_prefix(&base));
+            KeyRange { start: [&base[..], &segment.start].concat(), end }
+        };
+        let kinds = sort_prefixes(table).iter().filter(|_| table.is_index());
+        Self { home: segment.partition.home(), intervals: kinds.map(interval).collect() }
+    }
+
+    /// Returns the stored keys of the table's rows, starting at the key `from`.
+    #[must_use]
+    pub fn stored_ranges(&self, from: &[u8]) -> Vec<KeyRange> {
+        self.under(&self.home.to_be_bytes(), from)
+    }
+
+    /// Returns the intervals from the key `from` on, with `prefix` before each key. Empty intervals
+    /// are omitted.
+    pub(super) fn under(&self, prefix: &[u8], from: &[u8]) -> Vec<KeyRange> {
+        let prefixed = |interval: &KeyRange| {
+            let start = from.max(&interval.start);
+            let end = match &interval.end {
+                Some(end) if &end[..] <= start => return None,
+                Some(end) => Some([prefix, end].concat()),
+                None => next_prefix(prefix),
+            };
+            Some(KeyRange { start: [prefix, start].concat(), end })
+        };
+        self.intervals.iter().filter_map(prefixed).collect()
+    }
+}
+
+/// Scans sorted ranges one after the other, until `visit` returns [`Visit::Stop`].
+///
+/// # Errors
+/// Returns an error if the rows cannot be read.
+pub fn scan_ranges(
+    meta: &dyn MetaStore,
+    family: Family,
+    ranges: &[KeyRange],
+    visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
+) -> Result<(), StoreError> {
+    for range in ranges {
+        let mut is_stopped = false;
+        meta.scan(family, range, &mut |key, value| {
+            let next = visit(key, value);
+            is_stopped = next == Visit::Stop;
+            next
+        })?;
+        if is_stopped {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the keys of a partition's acceptor state in [`Family::Votes`], starting at the stored
+/// key `from`.
+pub(super) fn vote_ranges(layout: &Layout, partition: Partition, from: &[u8]) -> Vec<KeyRange> {
+    let mut tables: Vec<TableId> =
+        TableId::SHARDED.into_iter().filter(|table| table.has_rounds()).collect();
+    tables.sort_by_key(|table| table.number());
+    let ranges = tables.into_iter().flat_map(|table| {
+        let prefix = [&partition.home().to_be_bytes()[..], &[table.number()]].concat();
+        KeyIntervals::of(layout, partition, table).under(&prefix, b"")
+    });
+    let remaining = ranges.filter(|range| range.end.as_ref().is_none_or(|end| from < &end[..]));
+    remaining
+        .map(|KeyRange { start, end }| KeyRange { start: start.max(from.to_vec()), end })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use proptest::collection::vec;
+    use proptest::prelude::{ProptestConfig, Strategy, proptest};
+    use proptest::sample::select;
+
+    use super::KeyIntervals;
+    use crate::tables::replica::row_key::RowKey;
+    use crate::tables::replica::table::TableId;
+    use quorate_base::reconfiguration::SplitBuilder;
+    use quorate_base::ring::{Capacity, Layout, Member, Partition, PartitionCount};
+    use quorate_base::types::{ClusterId, NodeId, Zone};
+
+    /// Generates the routing keys of few shards, including the first and the last possible one.
+    fn routing_keys() -> impl Strategy<Value = Bytes> {
+        select(&[0_u8, 0x3f, 0x40, 0x80, 0xff][..]).prop_map(|byte| vec![byte; 18].into())
+    }
+
+    /// Generates short keys, so that keys and boundaries are often equal or share a prefix.
+    fn object_keys() -> impl Strategy<Value = Bytes> {
+        vec(select(&[1_u8, b'a', 0xff][..]), 1..4).prop_map(Bytes::from)
+    }
+
+    /// Returns a layout after the changes. `None` doubles the ring, and `Some` splits a shard.
+    fn layout_after(changes: Vec<Option<(Bytes, Bytes)>>) -> Layout {
+        let node = NodeId::from_bytes([1; 16]);
+        let member = Member { node, zone: Zone::new("a"), capacity: Capacity(1), tags: Vec::new() };
+        let partitions = PartitionCount::new(2).unwrap();
+        let first = Layout::first(ClusterId::from_bytes([7; 16]), partitions, vec![member]);
+        changes.into_iter().fold(first.unwrap(), |layout, change| {
+            let mut builder = SplitBuilder::new(&layout, 1).unwrap();
+            let next = match change {
+                None => Some(builder.double_ring().unwrap()),
+                Some((routing, boundary)) => {
+                    builder.split(&routing, 1, &[boundary]).unwrap();
+                    builder.finish()
+                }
+            };
+            next.map(|next| layout.succeeded(next).unwrap()).unwrap_or(layout)
+        })
+    }
+
+    fn partitions_that_scan(layout: &Layout, row: &RowKey) -> Vec<Partition> {
+        let stored = row.stored(row.partition(layout)).to_vec();
+        let scans = |partition: &Partition| {
+            let ranges = KeyIntervals::of(layout, *partition, row.table).stored_ranges(b"");
+            ranges.iter().any(|it| it.start <= stored && it.end.iter().all(|end| stored < *end))
+        };
+        layout.all_partitions().filter(scans).collect()
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(128))]
+
+        #[test]
+        fn every_row_is_scanned_by_its_own_partition_and_by_no_other(
+            changes in vec(proptest::option::weighted(0.8, (routing_keys(), object_keys())), 0..10),
+            rows in vec((routing_keys(), object_keys()), 16),
+        ) {
+            let layout = layout_after(changes);
+            for (routing, key) in rows {
+                let sort_keys = [
+                    (TableId::Objects, key.to_vec()),
+                    (TableId::Versions, [&key[..], &[0, 0, 0xff]].concat()),
+                    (TableId::Uploads, [&[0], &key[..], &[0, 0, 0xff]].concat()),
+                    (TableId::Uploads, [&[1], &key[..], &[0, 0, 0xff]].concat()),
+                    (TableId::Extents, vec![0xff; 16]),
+                ];
+                for (table, sort) in sort_keys {
+                    let row = RowKey { table, routing: routing.clone(), sort: sort.into() };
+                    let partition = row.partition(&layout);
+                    assert_eq!(partitions_that_scan(&layout, &row), [partition], "{row:?}");
+                    if table.is_index() {
+                        assert_eq!(partition, layout.partition_of_key(&routing, &key), "{row:?}");
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,344 @@
+//! The node context, which holds this node's identity, hybrid logical clock (HLC) and actors, and
+//! assigns versions to writes. An actor is the identity under which this node counts its writes in
+//! a version vector. A retired actor is never used again.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::membership::PeerClocks;
+use quorate_base::causality::{Actor, ActorEpochs, HybridClock, HybridTime, Stamp};
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{Clock, Entropy, Tasks, UnixMillis, log};
+use quorate_base::types::NodeId;
+use quorate_network::net::FrameMetadata;
+
+use super::error::ReplicationError;
+use super::table::TableId;
+use super::version::Version;
+
+/// The maximum amount by which a peer's clock may be ahead for this node's HLC to follow it.
+pub const CLOCK_DRIFT_MAX: Duration = Duration::from_secs(5);
+
+/// This node's identity and injected dependencies, shared by all coordinating components.
+pub struct NodeContext {
+    /// This node's ID.
+    pub node: NodeId,
+    /// The number of times that this node has started, including the current start.
+    pub boot: u32,
+    /// The wall and monotonic clocks.
+    pub clock: Arc<dyn Clock>,
+    /// The source of randomness.
+    pub entropy: Arc<dyn Entropy>,
+    /// The task spawner.
+    pub tasks: Arc<dyn Tasks>,
+    /// The offsets of the peers' wall clocks from this node's.
+    pub clocks: Arc<PeerClocks>,
+    hybrid: Mutex<HybridClock>,
+    /// The actors for rows of [`TableId::Kv`]. KV version vectors are never trimmed, so each
+    /// retired actor lengthens them permanently. These actors are separate so that the frequent row
+    /// removals in other tables do not retire them.
+    kv_actors: ActorEpochs,
+    /// The actors for the rows of all other tables.
+    actors: ActorEpochs,
+    layout_version: AtomicU64,
+    /// The count of failed commits when the actors were last retired because of a failure.
+    failures: AtomicU64,
+    /// The HLC time most recently received from a peer.
+    peer_time: AtomicU64,
+}
+
+impl NodeContext {
+    /// Creates a context whose HLC timestamps start above `lower_bound`.
+    #[must_use]
+    pub fn new(
+        node: NodeId,
+        boot: u32,
+        lower_bound: HybridTime,
+        environment: (Arc<dyn Clock>, Arc<dyn Entropy>, Arc<dyn Tasks>),
+    ) -> Arc<Self> {
+        let (clock, entropy, tasks) = environment;
+        Arc::new(Self {
+            node,
+            boot,
+            clock,
+            entropy,
+            tasks,
+            clocks: Arc::default(),
+            hybrid: Mutex::new(HybridClock::new(lower_bound, CLOCK_DRIFT_MAX)),
+            kv_actors: ActorEpochs::new(node, boot),
+            actors: ActorEpochs::new(node, boot),
+            layout_version: AtomicU64::new(0),
+            failures: AtomicU64::new(0),
+            peer_time: AtomicU64::new(0),
+        })
+    }
+
+    /// Assigns the version for a write to the row of `table` with the hash `row`. The version
+    /// supersedes `current`, the local version, and `above`, a version known to exist on another
+    /// replica. Its bucket epoch is at least `min_era`.
+    ///
+    /// Also returns this node's HLC time. A record with a future timestamp does not advance that
+    /// time.
+    pub(crate) fn assign_version(
+        &self,
+        (table, row): (TableId, u64),
+        current: Option<&Version>,
+        above: Option<&Version>,
+        min_era: u32,
+    ) -> (Version, HybridTime) {
+        let wall = self.clock.wall().0;
+        let time_of = |version: &Version| version.stamp.time;
+        let seen = current.map_or(HybridTime::default(), time_of);
+        let lower_bound = above.map_or(HybridTime::default(), time_of);
+        let (time, clock) = {
+            let mut hybrid = self.hybrid.lock();
+            let seen = match is_planted(Mutation::StampBelowSeen) {
+                true => HybridTime::default(),
+                false => seen.max(lower_bound),
+            };
+            (hybrid.tick_above(wall, seen), hybrid.last())
+        };
+        let stamp = Stamp { time, node: self.node };
+        let era_of = |version: Option<&Version>| version.map_or(0, |version| version.era);
+        let era = era_of(current).max(era_of(above)).max(min_era);
+        // The other replica's version was acknowledged before this write, so the two are not
+        // concurrent.
+        let base = match (current.cloned(), above) {
+            (Some(mut current), Some(above)) => {
+                current.absorb(above);
+                Some(current)
+            }
+            (current, above) => current.or_else(|| above.cloned()),
+        };
+        let actor = match is_planted(Mutation::ReuseActors) {
+            true => Actor { node: self.node, boot: 0, stint: 0 },
+            false => self.actors_for(table).actor(row, current.map(|version| &version.seen)),
+        };
+        let mut version = Version::succeed(base.as_ref(), actor, stamp, era);
+        // A write that lost to a newer version is versioned again. In that case, the local record
+        // is the first attempt of the same write.
+        let attempt = current.filter(|current| current.stamp.node == self.node);
+        version.repeats = attempt
+            .filter(|current| above.is_some_and(|above| above.order() > current.order()))
+            .map(|current| current.dot);
+        (version, clock)
+    }
+
+    /// Checks that this node's clock is reliable enough to timestamp writes without agreement from
+    /// other nodes.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::ClockSkew`] if the clock disagrees with most peers.
+    pub fn check_clock(&self) -> Result<(), ReplicationError> {
+        let checked = self.clocks.check(self.clock.monotonic());
+        checked.map_err(|fault| ReplicationError::ClockSkew(fault.to_string()))
+    }
+
+    /// Returns the wall-clock time for dates that no other node validates. If this node's clock is
+    /// ahead of its peers, the lead is ignored, so that expirations happen late rather than early.
+    pub fn time_of_day(&self) -> UnixMillis {
+        self.clocks.time_of_day(self.clock.wall(), self.clock.monotonic())
+    }
+
+    /// Checks that other nodes can rely on the start times that this node records.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::ClockSkew`] if the clock is more than `max_lead` ahead of most
+    /// peers.
+    pub fn check_clock_lead(&self, max_lead: Duration) -> Result<(), ReplicationError> {
+        let is_too_far =
+            |lead| u64::try_from(lead).is_ok_and(|lead| Duration::from_millis(lead) > max_lead);
+        match self.clocks.check(self.clock.monotonic()) {
+            Err(fault) if is_too_far(fault.lead_ms) => {
+                Err(ReplicationError::ClockSkew(fault.to_string()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns how many milliseconds a peer's clock is ahead of this node's, if there is a recent
+    /// measurement.
+    pub(crate) fn peer_clock_lead(&self, peer: NodeId) -> Option<i64> {
+        self.clocks.ahead(peer, self.clock.monotonic())
+    }
+
+    /// Returns whether this node's clock is known to agree with most peers.
+    pub(crate) fn is_clock_in_sync(&self) -> bool {
+        self.clocks.median(self.clock.monotonic()).is_some() && self.check_clock().is_ok()
+    }
+
+    /// Checks that other nodes would accept this node's timestamps. The HLC never goes back, so it
+    /// stays ahead of all peers for a while after a fast wall clock is corrected.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::ClockSkew`] if the HLC is too far ahead of the peers' clocks.
+    pub(crate) fn check_own_timestamps(&self) -> Result<(), ReplicationError> {
+        let last = self.hybrid.lock().last().millis();
+        let peer_millis = HybridTime(self.peer_time.load(Ordering::Relaxed)).millis();
+        let ahead = last.saturating_sub(peer_millis.max(self.clock.wall().0));
+        if u128::from(ahead) <= CLOCK_DRIFT_MAX.as_millis() {
+            return Ok(());
+        }
+        // A node without peer clocks to compare against proceeds.
+        if self.clocks.median(self.clock.monotonic()).is_none() {
+            return Ok(());
+        }
+        Err(ReplicationError::ClockSkew(format!(
+            "the node's clock was ahead, and its timestamps remain ahead for another {ahead} ms"
+        )))
+    }
+
+    /// Checks the timestamp of a new write. The write is rejected if `time` is far ahead of both
+    /// the wall clock and the HLC, unless this node's clock is known to be wrong.
+    pub(crate) fn check_timestamp(&self, time: HybridTime) -> Result<(), ReplicationError> {
+        let own = self.hybrid.lock().last().millis().max(self.clock.wall().0);
+        let ahead = time.millis().saturating_sub(own);
+        if u128::from(ahead) <= CLOCK_DRIFT_MAX.as_millis() || self.check_clock().is_err() {
+            return Ok(());
+        }
+        Err(ReplicationError::ClockSkew(format!(
+            "the write's timestamp is {ahead} ms ahead of the node's clock"
+        )))
+    }
+
+    /// Returns the milliseconds elapsed on this node's clock since `peer_timestamp`. If the peer's
+    /// clock is so far behind that its HLC does not follow this node's HLC, the result is corrected
+    /// for the offset.
+    pub(crate) fn millis_since(&self, peer: NodeId, peer_timestamp: HybridTime) -> u64 {
+        let ahead = self.clocks.ahead(peer, self.clock.monotonic()).unwrap_or(0);
+        let behind = if ahead < 0 { ahead.unsigned_abs() } else { 0 };
+        let followed = u128::from(behind) <= CLOCK_DRIFT_MAX.as_millis();
+        let correction = if followed { 0 } else { behind };
+        self.now().millis().saturating_sub(peer_timestamp.millis().saturating_add(correction))
+    }
+
+    /// Retires all actors, so that later writes use new ones. Call this when a dot was assigned but
+    /// not stored locally.
+    pub(crate) fn retire_actors(&self) {
+        self.kv_actors.forget_all();
+        self.actors.forget_all();
+    }
+
+    /// Calls [`NodeContext::retire_actors`] if more commits have failed since the last call. Call
+    /// this after reading a row that is about to be overwritten, because the row may be older than
+    /// a version assigned in a failed commit.
+    pub(crate) fn observe_commit_failures(&self, failures: u64) {
+        if self.failures.load(Ordering::Acquire) < failures {
+            // Retire the actors first, because another task may assign a version as soon as it sees
+            // the new count.
+            self.retire_actors();
+            self.failures.fetch_max(failures, Ordering::AcqRel);
+        }
+    }
+
+    /// Retires the actor for the row of `table` with the hash `row`. Call this when the local
+    /// record is removed.
+    pub(crate) fn retire_row_actor(&self, (table, row): (TableId, u64)) {
+        self.actors_for(table).forget(row);
+    }
+
+    fn actors_for(&self, table: TableId) -> &ActorEpochs {
+        if table == TableId::Kv { &self.kv_actors } else { &self.actors }
+    }
+
+    /// Returns an HLC time that is later than that of every earlier write on this node.
+    pub fn now(&self) -> HybridTime {
+        let wall = self.clock.wall().0;
+        self.hybrid.lock().tick(wall)
+    }
+
+    /// Returns the current time for comparison with other nodes' wall clocks. This is the HLC time,
+    /// unless a wall clock that was once fast has left the HLC far ahead.
+    pub(crate) fn date(&self) -> HybridTime {
+        let (now, wall) = (self.now(), HybridTime::from_millis(self.clock.wall().0));
+        let ahead = now.millis().saturating_sub(wall.millis());
+        // Do not use a wall clock that is known to be wrong, because it may be behind.
+        let is_hlc_ahead =
+            u128::from(ahead) > CLOCK_DRIFT_MAX.as_millis() && self.check_clock().is_ok();
+        if is_hlc_ahead && !is_planted(Mutation::DateByStamps) { wall } else { now }
+    }
+
+    /// Returns the start time for an operation whose data other nodes may reference. This is
+    /// [`NodeContext::date`], but no earlier than the peers' timestamps. The lower bound is needed
+    /// because a fence that was raised while the clocks were ahead stays ahead. A node that has
+    /// received no peer timestamp uses its HLC for the same reason.
+    pub fn start_time(&self) -> HybridTime {
+        match HybridTime(self.peer_time.load(Ordering::Relaxed)) {
+            HybridTime(0) => self.now(),
+            peer_time => self.date().max(peer_time.min(self.now())),
+        }
+    }
+
+    /// Sets the layout version that is sent in frame headers.
+    pub fn set_layout_version(&self, version: u64) {
+        self.layout_version.store(version, Ordering::Release);
+    }
+}
+
+impl FrameMetadata for NodeContext {
+    fn outgoing(&self) -> (u64, u64) {
+        (self.layout_version.load(Ordering::Acquire), self.hybrid.lock().last().0)
+    }
+
+    fn incoming(&self, peer: NodeId, _layout_version: u64, hybrid_time: u64) {
+        let wall = match is_planted(Mutation::FollowAnyClock) {
+            true => u64::MAX,
+            false => self.clock.wall().0,
+        };
+        self.peer_time.store(hybrid_time, Ordering::Relaxed);
+        if let Err(error) = self.hybrid.lock().observe(wall, HybridTime(hybrid_time)) {
+            log::debug!(%peer, %error, "ignored a peer's clock");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::NodeContext;
+    use crate::tables::replica::table::TableId;
+    use quorate_base::causality::HybridTime;
+    use quorate_base::env::{Clock, OsClock, OsEntropy, TokioTasks};
+    use quorate_base::types::NodeId;
+
+    fn context() -> Arc<NodeContext> {
+        let clock: Arc<dyn Clock> = Arc::new(OsClock::new());
+        let tasks = Arc::new(TokioTasks::current());
+        let environment = (clock, Arc::new(OsEntropy::new()) as _, tasks as _);
+        NodeContext::new(NodeId::from_bytes([1; 16]), 1, HybridTime::default(), environment)
+    }
+
+    #[tokio::test]
+    async fn kv_key_keeps_its_actor_until_its_own_record_is_removed() {
+        let context = context();
+        let key = (TableId::Kv, 5);
+        let (first, _) = context.assign_version(key, None, None, 0);
+
+        for table in TableId::ALL.into_iter().filter(|table| *table != TableId::Kv) {
+            context.retire_row_actor((table, 5));
+        }
+        let (second, _) = context.assign_version(key, Some(&first), None, 0);
+        context.retire_row_actor(key);
+        let (third, _) = context.assign_version(key, Some(&second), None, 0);
+
+        assert_eq!(second.dot.actor, first.dot.actor);
+        assert_ne!(third.dot.actor, first.dot.actor);
+    }
+
+    #[tokio::test]
+    async fn lost_write_retires_the_actors_of_all_tables() {
+        let context = context();
+
+        for table in TableId::ALL {
+            let (first, _) = context.assign_version((table, 5), None, None, 0);
+            context.retire_actors();
+            let (second, _) = context.assign_version((table, 5), Some(&first), None, 0);
+
+            assert_ne!(second.dot.actor, first.dot.actor, "{table:?}");
+        }
+    }
+}

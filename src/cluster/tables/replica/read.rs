@@ -1,0 +1,210 @@
+//! Reads from the local replica. A read is served from memory if possible and on a blocking thread
+//! otherwise. Inline bytes are always verified against their checksum.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use quorate_base::env::blocking;
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::ring::Partition;
+use quorate_store::{Batch, Cached, Family, RowUpdate, StoreError};
+
+use super::error::ReplicationError;
+use super::local::Replica;
+use super::message::{ReadDetail, ScanRequest};
+use super::row_format::{record_in, record_of};
+use super::row_key::RowKey;
+use super::scan_codec::SliceRows;
+use super::slice_scan::{SliceLocation, scan_slice};
+use super::table::{InlineInfo, TableId};
+
+/// The contents of a row on one replica.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RowContents {
+    /// The encoded record, if the row exists.
+    pub record: Option<Bytes>,
+    /// The inline bytes, if they were requested and the record has any.
+    pub inline: Bytes,
+}
+
+impl Replica {
+    /// Reads a row like [`Replica::read`], but moves any disk access to a blocking thread.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Replica::read`].
+    pub async fn fetch(
+        self: &Arc<Self>,
+        row: &RowKey,
+        partition: Partition,
+        want: ReadDetail,
+    ) -> Result<RowContents, ReplicationError> {
+        let key = row.stored(partition);
+        if let Cached::Known(value) = self.rows.meta().get_cached(row.table.family(), &key)? {
+            let Some(record) = value.as_ref().map(record_of) else {
+                return Ok(RowContents::default());
+            };
+            let info = match want {
+                ReadDetail::RecordAndBytes => self.schema(row.table)?.record_info(&record)?.inline,
+                ReadDetail::Record | ReadDetail::Digest => None,
+            };
+            if info.is_none() {
+                return Ok(RowContents { record: Some(record), inline: Bytes::new() });
+            }
+            if let Cached::Known(inline) = self.rows.meta().get_cached(Family::Inline, &key)? {
+                let inline = inline.unwrap_or_default();
+                if check_inline(info, &inline).is_ok() {
+                    return Ok(RowContents { record: Some(record), inline });
+                }
+            }
+        }
+        let (replica, row) = (Arc::clone(self), row.clone());
+        let read = blocking(&self.context.tasks, move || replica.read(&row, partition, want)).await;
+        read.unwrap_or_else(|| Err(StoreError::Stopping.into()))
+    }
+
+    /// Reads a row like [`Replica::fetch`], and also validates records that embed client data (KV
+    /// values and object versions). A corrupt record returns an error and is queued for repair.
+    /// Records of other tables are validated when the caller decodes them.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Replica::read`].
+    pub async fn fetch_verified(
+        self: &Arc<Self>,
+        row: &RowKey,
+        partition: Partition,
+        want: ReadDetail,
+    ) -> Result<RowContents, ReplicationError> {
+        let contents = self.fetch(row, partition, want).await?;
+        if row.table.has_bytes_within()
+            && want == ReadDetail::Record
+            && let Some(record) = &contents.record
+            && let Err(error) = self.schema(row.table)?.record_info(record)
+        {
+            self.corrupt_rows.enqueue(row, partition);
+            return Err(error.into());
+        }
+        Ok(contents)
+    }
+
+    /// Reads `row` from the local replica. This may block on the disk, so do not call it on the
+    /// request path.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::Damaged`] if the row or its inline bytes fail their checksum.
+    pub fn read(
+        &self,
+        row: &RowKey,
+        partition: Partition,
+        want: ReadDetail,
+    ) -> Result<RowContents, ReplicationError> {
+        let key = row.stored(partition);
+        let family = row.table.family();
+        // An overwrite between the two reads pairs the record with the wrong inline bytes, so retry
+        // on a mismatch.
+        for _ in 0..3 {
+            let Some(record) = self.rows.get(family, &key)?.map(|value| record_of(&value)) else {
+                return Ok(RowContents::default());
+            };
+            if want != ReadDetail::RecordAndBytes {
+                return Ok(RowContents { record: Some(record), inline: Bytes::new() });
+            }
+            let Some(info) = self.schema(row.table)?.record_info(&record)?.inline else {
+                return Ok(RowContents { record: Some(record), inline: Bytes::new() });
+            };
+            let inline = self.rows.get(Family::Inline, &key)?.unwrap_or_default();
+            let unchecked = is_planted(Mutation::InlineUnchecked);
+            if check_inline(Some(info), &inline).is_ok() || unchecked {
+                return Ok(RowContents { record: Some(record), inline });
+            }
+        }
+        if is_planted(Mutation::DamageIsAbsence) {
+            return Ok(RowContents::default());
+        }
+        self.corrupt_rows.enqueue(row, partition);
+        Err(ReplicationError::Damaged(format!(
+            "the inline bytes of a row in {} do not match their checksum",
+            family.name()
+        )))
+    }
+
+    /// Returns the size of a record plus its inline bytes, in bytes.
+    pub(in crate::tables) fn total_size(
+        &self,
+        table: TableId,
+        record: &[u8],
+    ) -> Result<usize, ReplicationError> {
+        let inline_length =
+            self.schema(table)?.record_info(record)?.inline.map_or(0, |info| info.length);
+        Ok(record.len() + inline_length as usize)
+    }
+
+    /// Restores the inline bytes of a row if the row still holds `record`.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::Damaged`] if the bytes do not match the record, or an error if
+    /// storage fails.
+    pub(crate) async fn restore_inline(
+        &self,
+        row: &RowKey,
+        partition: Partition,
+        record: &Bytes,
+        inline: &Bytes,
+    ) -> Result<(), ReplicationError> {
+        check_inline(self.schema(row.table)?.record_info(record)?.inline, inline)?;
+        let key = row.stored(partition);
+        self.rows
+            .update(row.table.family(), key.clone(), |value| {
+                let mut batch = Batch::new();
+                if value.map(record_in) == Some(&record[..]) {
+                    batch.put(Family::Inline, key.clone(), inline.clone());
+                }
+                Ok::<_, ReplicationError>(RowUpdate { batch, outcome: () })
+            })
+            .await?
+    }
+
+    /// Scans several ranges of the local replica.
+    ///
+    /// # Errors
+    /// Returns an error if storage fails or a row is corrupt.
+    pub(crate) async fn scan(
+        &self,
+        locations: Vec<SliceLocation>,
+        scan: ScanRequest,
+    ) -> Result<Vec<SliceRows>, ReplicationError> {
+        let rows = self.rows.clone();
+        let schema = Arc::clone(self.schema(scan.table)?);
+        blocking(&self.context.tasks, move || {
+            scan.slices
+                .iter()
+                .zip(&locations)
+                .map(|(slice, location)| scan_slice(&rows, &*schema, &scan, slice, location))
+                .collect::<Result<Vec<_>, StoreError>>()
+        })
+        .await
+        .unwrap_or(Err(StoreError::Stopping))
+        .map_err(ReplicationError::from)
+    }
+}
+
+/// Verifies inline bytes against the length and checksum in their record.
+///
+/// # Errors
+/// Returns [`ReplicationError::Damaged`] if they do not match.
+pub(in crate::tables) fn check_inline(
+    info: Option<InlineInfo>,
+    inline: &Bytes,
+) -> Result<(), ReplicationError> {
+    let is_valid = match info {
+        None => inline.is_empty(),
+        Some(info) => u32::try_from(inline.len()) == Ok(info.length) && info.crc.matches(inline),
+    };
+    if is_valid {
+        return Ok(());
+    }
+    Err(ReplicationError::Damaged(format!(
+        "inline data of length {} does not match the length or checksum in its record",
+        inline.len()
+    )))
+}

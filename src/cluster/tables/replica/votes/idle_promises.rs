@@ -1,0 +1,133 @@
+//! Garbage collection of promises for keys that have no record. A conditional write that fails on
+//! an absent key leaves such a promise.
+//!
+//! A purge removes these promises, because the purge watermark then rejects equally old ballots for
+//! every key in the partition. Fully replicated tables are never purged, so their promises remain.
+
+use bytes::Bytes;
+
+use crate::tables::replica::error::ReplicationError;
+use crate::tables::replica::key_intervals::scan_ranges;
+use crate::tables::replica::local::Replica;
+use crate::tables::replica::table::TableId;
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::decode_format;
+use quorate_base::ring::Partition;
+use quorate_store::{Batch, Family, KeyRange, MetaStore, RowUpdate, StoreError, Visit};
+
+use super::acceptor::AcceptorRow;
+
+/// The number of acceptor rows scanned per page.
+const PAGE_ROWS: usize = 1_024;
+
+/// The stored keys of a row's acceptor state and of its possibly absent record.
+struct IdlePromise {
+    table: TableId,
+    votes: Bytes,
+    record: Bytes,
+}
+
+impl IdlePromise {
+    /// Parses an acceptor key. Returns `None` if purge watermarks do not apply to its table.
+    fn parse(votes: &[u8]) -> Option<Self> {
+        let (partition, rest) = votes.split_at_checked(4)?;
+        let (number, rest) = rest.split_first()?;
+        let record = [partition, rest].concat().into();
+        let table = TableId::from_number(*number).filter(|table| !table.is_full_copy())?;
+        Some(Self { table, votes: Bytes::copy_from_slice(votes), record })
+    }
+}
+
+/// A page of promises that may be idle, and the key at which to continue.
+#[derive(Default)]
+struct Page {
+    idle: Vec<IdlePromise>,
+    visited: usize,
+    next: Option<Vec<u8>>,
+}
+
+fn page(
+    meta: &dyn MetaStore,
+    ranges: &[KeyRange],
+    watermark: HybridTime,
+) -> Result<Page, StoreError> {
+    let mut page = Page::default();
+    scan_ranges(meta, Family::Votes, ranges, &mut |key, value| {
+        if page.visited == PAGE_ROWS {
+            page.next = Some(key.to_vec());
+            return Visit::Stop;
+        }
+        page.visited += 1;
+        // Leave corrupt entries in place. The next vote on the row reports them.
+        let votes = decode_format::<AcceptorRow>(value).ok();
+        if votes.is_some_and(|votes| votes.promised.time <= watermark) {
+            page.idle.extend(IdlePromise::parse(key));
+        }
+        Visit::Next
+    })?;
+    Ok(page)
+}
+
+impl Replica {
+    /// Removes the promises in a partition that are at or below `watermark` and have no record.
+    /// Returns the number removed. This is safe only after the partition's purge watermark has
+    /// reached `watermark`.
+    ///
+    /// # Errors
+    /// Returns an error if storage fails or the acceptor state is corrupt.
+    pub(in crate::tables) async fn purge_idle_promises(
+        &self,
+        partition: Partition,
+        watermark: HybridTime,
+    ) -> Result<u64, ReplicationError> {
+        let mut purged = 0;
+        let mut from = Some(Vec::new());
+        while let Some(start) = from {
+            // The current bounds exclude keys that were split off before the watermark was raised.
+            let ranges = self.standings().vote_ranges(partition, &start);
+            let page = self.rows.scan_with(move |meta| page(meta, &ranges, watermark)).await?;
+            for row in page.idle {
+                purged += u64::from(self.purge_if_idle(row, watermark).await?);
+            }
+            from = page.next;
+        }
+        Ok(purged)
+    }
+
+    async fn purge_if_idle(
+        &self,
+        row: IdlePromise,
+        watermark: HybridTime,
+    ) -> Result<bool, ReplicationError> {
+        self.rows.fetch(Family::Votes, &row.votes).await?;
+        let decided = self.rows.update(row.table.family(), row.record, |record| {
+            let mut batch = Batch::new();
+            let votes = self.rows.newest(Family::Votes, &row.votes)?;
+            let votes = votes.map(|votes| decode_format::<AcceptorRow>(&votes)).transpose()?;
+            let is_idle =
+                record.is_none() && votes.is_some_and(|votes| votes.promised.time <= watermark);
+            if is_idle {
+                batch.delete(Family::Votes, row.votes.clone());
+            }
+            Ok::<_, ReplicationError>(RowUpdate { batch, outcome: is_idle })
+        });
+        decided.await?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::IdlePromise;
+    use crate::tables::replica::table::TableId;
+
+    #[test]
+    fn promises_of_fully_replicated_tables_are_never_purged() {
+        let votes = |table: TableId| [&[0, 0, 0, 0, table.number()][..], b"name"].concat();
+
+        for table in TableId::ALL {
+            let idle = IdlePromise::parse(&votes(table)).map(|idle| idle.record);
+            let expected = (!table.is_full_copy()).then(|| [&[0; 4][..], b"name"].concat().into());
+            assert_eq!(idle, expected, "{table:?}");
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! ListObjectsV2 and ListObjectVersions on a remote bucket.
+//!
+//! Listings request URL encoding, because XML cannot carry every key. Keys are decoded only if the
+//! response confirms the encoding, because some endpoints ignore the request.
+
+use http::Method;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::signature::percent;
+use quorate_base::env::UnixMillis;
+
+use super::error::RemoteError;
+use super::objects::unquote;
+use super::xml::XmlElement;
+use super::{S3Client, S3Request};
+
+/// Parameters of ListObjectsV2.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ListQuery<'a> {
+    /// Prefix of the listed keys.
+    pub prefix: &'a str,
+    /// Delimiter that groups keys into common prefixes.
+    pub delimiter: Option<&'a str>,
+    /// Key after which the listing starts.
+    pub start_after: Option<&'a str>,
+    /// [`ObjectPage::next`] of the previous page.
+    pub continuation: Option<&'a str>,
+    /// Maximum number of entries. The endpoint's default is usually 1,000.
+    pub max_keys: Option<usize>,
+}
+
+/// Object in a remote listing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemoteObject {
+    /// Decoded key.
+    pub key: String,
+    /// Size in bytes.
+    pub size: u64,
+    /// ETag without quotes.
+    pub etag: String,
+    /// Modification time.
+    pub last_modified: UnixMillis,
+    /// Storage class, if the endpoint reports one.
+    pub storage_class: Option<String>,
+}
+
+/// Page of ListObjectsV2.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ObjectPage {
+    /// Objects in the endpoint's order, which S3 defines as ascending by UTF-8 bytes.
+    pub objects: Vec<RemoteObject>,
+    /// Decoded common prefixes.
+    pub common_prefixes: Vec<String>,
+    /// Continuation token, or `None` on the last page.
+    pub next: Option<String>,
+}
+
+/// Version or delete marker in a remote listing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RemoteVersion {
+    /// Key and attributes. A delete marker has the size zero and an empty ETag.
+    pub object: RemoteObject,
+    /// Version ID.
+    pub version_id: String,
+    /// Whether this is the current version of its key.
+    pub is_latest: bool,
+    /// Whether this is a delete marker.
+    pub is_delete_marker: bool,
+}
+
+/// Page of ListObjectVersions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VersionPage {
+    /// Versions and delete markers in document order.
+    pub versions: Vec<RemoteVersion>,
+    /// Key marker and version ID marker of the next page, or `None` on the last page.
+    pub next: Option<(String, String)>,
+}
+
+impl S3Client {
+    /// Returns one page of the bucket's current objects.
+    ///
+    /// # Errors
+    /// Returns an error if the request fails or the listing is invalid.
+    pub async fn list_objects(&self, query: ListQuery<'_>) -> Result<ObjectPage, RemoteError> {
+        let request = S3Request::bucket(Method::GET)
+            .query("list-type", "2")
+            .query("encoding-type", "url")
+            .query("prefix", query.prefix)
+            .optional_query("delimiter", query.delimiter)
+            .optional_query("start-after", query.start_after)
+            .optional_query("continuation-token", query.continuation)
+            .optional_query("max-keys", query.max_keys.map(|keys| keys.to_string()).as_deref());
+        let page = object_page(&self.document(request, "ListBucketResult").await?.1)?;
+        match page.next.is_some() && page.next.as_deref() == query.continuation {
+            true => Err(RemoteError::malformed("the continuation token did not advance")),
+            false => Ok(page),
+        }
+    }
+
+    /// Returns one page of the versions under `prefix`. `after` is [`VersionPage::next`] of the
+    /// previous page.
+    ///
+    /// # Errors
+    /// Returns an error if the request fails or the listing is invalid.
+    pub async fn list_versions(
+        &self,
+        prefix: &str,
+        after: Option<&(String, String)>,
+    ) -> Result<VersionPage, RemoteError> {
+        let version = after.map(|(_, version)| version.as_str()).filter(|id| !id.is_empty());
+        let request = S3Request::bucket(Method::GET)
+            .query("versions", "")
+            .query("encoding-type", "url")
+            .query("prefix", prefix)
+            .optional_query("key-marker", after.map(|(key, _)| key.as_str()))
+            .optional_query("version-id-marker", version);
+        let page = version_page(&self.document(request, "ListVersionsResult").await?.1)?;
+        match page.next.is_some() && page.next.as_ref() == after {
+            true => Err(RemoteError::malformed("the key marker did not advance")),
+            false => Ok(page),
+        }
+    }
+}
+
+pub(super) fn object_page(root: &XmlElement) -> Result<ObjectPage, RemoteError> {
+    let objects = root.all("Contents").map(|entry| object(root, entry));
+    let prefixes = root.all("CommonPrefixes").map(|entry| key(root, entry.required("Prefix")?));
+    let next = match is_truncated(root)? {
+        true => Some(root.required("NextContinuationToken")?.to_owned()),
+        false => None,
+    };
+    Ok(ObjectPage {
+        objects: objects.collect::<Result<_, _>>()?,
+        common_prefixes: prefixes.collect::<Result<_, _>>()?,
+        next,
+    })
+}
+
+pub(super) fn version_page(root: &XmlElement) -> Result<VersionPage, RemoteError> {
+    let mut versions = Vec::new();
+    for entry in &root.children {
+        if matches!(entry.name.as_str(), "Version" | "DeleteMarker") {
+            versions.push(RemoteVersion {
+                object: object(root, entry)?,
+                version_id: entry.required("VersionId")?.to_owned(),
+                is_latest: entry.text_of("IsLatest") == Some("true"),
+                is_delete_marker: entry.name == "DeleteMarker",
+            });
+        }
+    }
+    let version = root.text_of("NextVersionIdMarker").unwrap_or_default();
+    let next = match is_truncated(root)? {
+        true => Some((key(root, root.required("NextKeyMarker")?)?, version.to_owned())),
+        false => None,
+    };
+    Ok(VersionPage { versions, next })
+}
+
+pub(super) fn is_truncated(root: &XmlElement) -> Result<bool, RemoteError> {
+    let text = root.required("IsTruncated")?;
+    text.trim().parse().map_err(|_| RemoteError::malformed("IsTruncated is not a boolean"))
+}
+
+fn key(root: &XmlElement, text: &str) -> Result<String, RemoteError> {
+    match root.text_of("EncodingType") {
+        // Amazon S3 encodes a space as a plus sign.
+        Some("url") => percent::decode_query(text)
+            .map_err(|_| RemoteError::malformed("a key is not URL-encoded UTF-8")),
+        _ => Ok(text.to_owned()),
+    }
+}
+
+fn object(root: &XmlElement, entry: &XmlElement) -> Result<RemoteObject, RemoteError> {
+    let size = match entry.name.as_str() {
+        "DeleteMarker" => Some(0),
+        _ => entry.required("Size")?.trim().parse().ok(),
+    };
+    let modified = OffsetDateTime::parse(entry.required("LastModified")?.trim(), &Rfc3339)
+        .map_err(|_| RemoteError::malformed("LastModified is not a date"))?;
+    let millis = u64::try_from(modified.unix_timestamp_nanos() / 1_000_000).unwrap_or_default();
+    Ok(RemoteObject {
+        key: key(root, entry.required("Key")?)?,
+        size: size.ok_or_else(|| RemoteError::malformed("Size is not a number"))?,
+        etag: unquote(entry.text_of("ETag").unwrap_or_default()),
+        last_modified: UnixMillis(millis),
+        storage_class: entry.text_of("StorageClass").map(str::to_owned),
+    })
+}

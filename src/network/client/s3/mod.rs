@@ -1,0 +1,305 @@
+//! S3 client for one bucket on a remote endpoint. Replication, import and sites use it.
+//!
+//! [`S3Client`] signs path-style requests with Signature Version 4 and sends them through an
+//! injected [`Outbound`]. Its methods cover the common operations. [`S3Client::send`] takes an
+//! [`S3Request`] with any method, query and headers.
+//!
+//! # Invariants
+//! 1. A request is sent only once. The caller decides about retries with
+//!    [`RemoteError::is_retryable`].
+//! 2. A key is sent as it is. Dot segments and repeated slashes are not normalised.
+//! 3. The remote endpoint is not trusted: every buffered response has a size limit, and an
+//!    incomplete or unexpected document is an error and never an empty result.
+
+mod error;
+mod listing;
+mod objects;
+mod xml;
+
+#[cfg(test)]
+mod tests;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri, header};
+
+use quorate_base::codec::Md5;
+use quorate_base::env::Clock;
+
+use super::outbound::{Outbound, OutboundBody, StallTimeout, empty_body, full_body, read_body};
+use super::{Credentials, Endpoint, Signer, TransportError, target};
+
+pub use error::RemoteError;
+pub use listing::{ListQuery, ObjectPage, RemoteObject, RemoteVersion, VersionPage};
+pub use objects::{RemoteHead, RemotePart, Written};
+pub use xml::XmlElement;
+
+/// Maximum size in bytes of a response document. A page of 1,000 percent-encoded keys of the
+/// maximum length needs less than half of it.
+const DOCUMENT_BYTES_MAX: usize = 8 << 20;
+
+/// Maximum size in bytes of an error document.
+const ERROR_BYTES_MAX: usize = 64 << 10;
+
+/// Time limit for reading a document, so that an endless trickle cannot hold a caller forever.
+/// CompleteMultipartUpload may send whitespace for several minutes.
+const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// Request to the remote bucket or to one of its objects.
+pub struct S3Request {
+    /// HTTP method.
+    pub method: Method,
+    /// Unencoded object key. It is empty in a request to the bucket.
+    pub key: String,
+    /// Unencoded query parameters.
+    pub query: Vec<(String, String)>,
+    /// Request headers. The signature covers those that start with `x-amz-`.
+    pub headers: HeaderMap,
+    body: OutboundBody,
+    stall_timeout: Option<Duration>,
+    invalid_header: Option<String>,
+}
+
+impl S3Request {
+    /// Creates a request for the object `key`, without a body.
+    #[must_use]
+    pub fn new(method: Method, key: &str) -> Self {
+        Self {
+            method,
+            key: key.to_owned(),
+            query: Vec::new(),
+            headers: HeaderMap::new(),
+            body: empty_body(),
+            stall_timeout: None,
+            invalid_header: None,
+        }
+    }
+
+    /// Creates a request for the bucket, without a body.
+    #[must_use]
+    pub fn bucket(method: Method) -> Self {
+        Self::new(method, "")
+    }
+
+    /// Adds a query parameter.
+    #[must_use]
+    pub fn query(mut self, name: &str, value: &str) -> Self {
+        self.query.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Adds a query parameter if `value` is present.
+    #[must_use]
+    pub fn optional_query(self, name: &str, value: Option<&str>) -> Self {
+        match value {
+            Some(value) => self.query(name, value),
+            None => self,
+        }
+    }
+
+    /// Sets a header. If the name or the value is invalid, sending the request fails.
+    #[must_use]
+    pub fn header(mut self, name: &str, value: impl AsRef<[u8]>) -> Self {
+        match (HeaderName::try_from(name), HeaderValue::from_bytes(value.as_ref())) {
+            (Ok(name), Ok(value)) => drop(self.headers.insert(name, value)),
+            _ => self.invalid_header = Some(name.to_owned()),
+        }
+        self
+    }
+
+    /// Sets all of `headers`.
+    #[must_use]
+    pub fn headers(mut self, headers: HeaderMap) -> Self {
+        self.headers.extend(headers);
+        self
+    }
+
+    /// Sets a streaming body of exactly `length` bytes.
+    #[must_use]
+    pub fn body(mut self, body: OutboundBody, length: u64) -> Self {
+        self.headers.insert(header::CONTENT_LENGTH, length.into());
+        self.body = body;
+        self
+    }
+
+    /// Sets a buffered body and its `Content-MD5` header.
+    #[must_use]
+    pub fn bytes(self, bytes: impl Into<Bytes>) -> Self {
+        let bytes: Bytes = bytes.into();
+        let (digest, length) = (Md5::of(&bytes), bytes.len() as u64);
+        self.header("content-md5", content_md5(&digest)).body(full_body(bytes), length)
+    }
+
+    /// Sets the time without progress after which the request fails.
+    #[must_use]
+    pub fn stall_timeout(mut self, timeout: Duration) -> Self {
+        self.stall_timeout = Some(timeout);
+        self
+    }
+}
+
+/// Returns the value of the `Content-MD5` header for `digest`.
+#[must_use]
+pub fn content_md5(digest: &[u8; 16]) -> String {
+    base64::Engine::encode(&base64::engine::general_purpose::STANDARD, digest)
+}
+
+/// Signing client for one remote bucket. Clones share the connections and the signing keys.
+#[derive(Clone)]
+pub struct S3Client {
+    outbound: Arc<dyn Outbound>,
+    clock: Arc<dyn Clock>,
+    endpoint: Endpoint,
+    bucket: String,
+    signer: Arc<Signer>,
+    headers: HeaderMap,
+}
+
+impl S3Client {
+    /// Creates a client for `bucket` at `endpoint`.
+    #[must_use]
+    pub fn new(
+        outbound: Arc<dyn Outbound>,
+        clock: Arc<dyn Clock>,
+        endpoint: Endpoint,
+        bucket: &str,
+        credentials: Credentials,
+    ) -> Self {
+        let agent = HeaderValue::from_static(concat!("Quorate/", env!("CARGO_PKG_VERSION")));
+        let headers = HeaderMap::from_iter([(header::USER_AGENT, agent)]);
+        let signer = Arc::new(Signer::new(credentials));
+        Self { outbound, clock, endpoint, bucket: bucket.to_owned(), signer, headers }
+    }
+
+    /// Returns this client with `headers` added to every request that does not set them itself.
+    #[must_use]
+    pub fn with_headers(mut self, headers: HeaderMap) -> Self {
+        self.headers.extend(headers);
+        self
+    }
+
+    /// Returns the name of the remote bucket.
+    #[must_use]
+    pub fn bucket(&self) -> &str {
+        &self.bucket
+    }
+
+    /// Returns the remote endpoint.
+    #[must_use]
+    pub const fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
+    }
+
+    /// Returns whether requests are hidden from the network, because they use TLS or loopback.
+    #[must_use]
+    pub fn is_confidential(&self) -> bool {
+        let url = self.endpoint.to_string().parse::<Uri>().unwrap_or_default();
+        let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+        self.endpoint.is_encrypted()
+            || host.eq_ignore_ascii_case("localhost")
+            || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+    }
+
+    /// Signs and sends `request`, and returns the response whatever its status.
+    ///
+    /// # Errors
+    /// Returns an error if the request is invalid or no response headers arrive.
+    pub async fn send_unchecked(
+        &self,
+        request: S3Request,
+    ) -> Result<Response<OutboundBody>, RemoteError> {
+        let request = self.sign(request)?;
+        Ok(self.outbound.send(request).await?)
+    }
+
+    /// Signs and sends `request`, and returns the response if its status is 2xx.
+    ///
+    /// # Errors
+    /// Returns [`RemoteError::Rejected`] for any other status.
+    pub async fn send(&self, request: S3Request) -> Result<Response<OutboundBody>, RemoteError> {
+        let response = self.send_unchecked(request).await?;
+        match response.status().is_success() {
+            true => Ok(response),
+            false => Err(self.rejection(response).await),
+        }
+    }
+
+    /// Sends `request`, discards the response body and returns the response headers.
+    ///
+    /// # Errors
+    /// Returns an error unless the status is 2xx.
+    pub async fn execute(&self, request: S3Request) -> Result<HeaderMap, RemoteError> {
+        let (parts, body) = self.send(request).await?.into_parts();
+        // Reading the body to its end lets the pool reuse the connection.
+        self.read(body, ERROR_BYTES_MAX).await?;
+        Ok(parts.headers)
+    }
+
+    /// Sends `request` and parses the response, whose root element must be named `root`.
+    ///
+    /// # Errors
+    /// Returns an error unless the status is 2xx and the body is such a document. An error document
+    /// in a 200 response, which S3 uses for late failures, counts as status 500.
+    pub async fn document(
+        &self,
+        request: S3Request,
+        root: &str,
+    ) -> Result<(HeaderMap, XmlElement), RemoteError> {
+        let (parts, body) = self.send(request).await?.into_parts();
+        let document = XmlElement::parse(&self.read(body, DOCUMENT_BYTES_MAX).await?)?;
+        match document.name.as_str() {
+            name if name == root => Ok((parts.headers, document)),
+            "Error" => Err(RemoteError::rejected(500, Some(&document))),
+            _ => Err(RemoteError::malformed(&format!("the document is not a {root}"))),
+        }
+    }
+
+    /// Converts a response with an error status into an error.
+    pub async fn rejection(&self, response: Response<OutboundBody>) -> RemoteError {
+        let status = response.status().as_u16();
+        let body = self.read(response.into_body(), ERROR_BYTES_MAX).await.unwrap_or_default();
+        RemoteError::rejected(status, XmlElement::parse(&body).ok().as_ref())
+    }
+
+    async fn read(&self, body: OutboundBody, limit: usize) -> Result<Bytes, TransportError> {
+        let deadline = self.clock.monotonic() + DOCUMENT_TIMEOUT;
+        let bytes =
+            quorate_base::env::timeout_at(&*self.clock, deadline, read_body(body, limit)).await;
+        bytes.unwrap_or(Err(TransportError::TooLate(DOCUMENT_TIMEOUT)))
+    }
+
+    fn sign(&self, request: S3Request) -> Result<Request<OutboundBody>, TransportError> {
+        if let Some(name) = request.invalid_header {
+            return Err(TransportError::Odd(format!("the header {name:?} is not valid in HTTP")));
+        }
+        let path = match request.key.as_str() {
+            "" => format!("/{}", self.bucket),
+            key => format!("/{}/{key}", self.bucket),
+        };
+        let query: Vec<(&str, &str)> =
+            request.query.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        let mut headers = self.headers.clone();
+        headers.extend(request.headers);
+        if matches!(request.method, Method::PUT | Method::POST) {
+            headers.entry(header::CONTENT_LENGTH).or_insert(HeaderValue::from_static("0"));
+        }
+        let mut builder = Request::builder().method(request.method).uri(format!(
+            "{}{}",
+            self.endpoint,
+            target(&path, &query)
+        ));
+        if let Some(all) = builder.headers_mut() {
+            *all = headers;
+        }
+        if let Some(timeout) = request.stall_timeout {
+            builder = builder.extension(StallTimeout(timeout));
+        }
+        let built = builder.header(header::HOST, self.endpoint.host()).body(request.body);
+        let built = built.map_err(|error| TransportError::Odd(error.to_string()))?;
+        let signed = self.signer.sign(built, self.clock.wall());
+        signed.map_err(|error| TransportError::Odd(error.to_string()))
+    }
+}

@@ -1,0 +1,106 @@
+//! Per-caller admission control for the API frontends.
+//!
+//! A [`PermitPool`] limits how much of a shared resource, such as upload slots or buffer memory, is
+//! in use. It enforces one limit per caller and one for all callers together, so a slow caller
+//! cannot starve the others. A request that would exceed a limit is rejected immediately.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+/// A pool of resource units that are accounted by caller. `K` identifies a caller.
+pub struct PermitPool<K> {
+    per_caller_max: usize,
+    total_max: usize,
+    /// Units in use by caller. A caller that holds no permit has no entry.
+    in_use: Mutex<BTreeMap<K, usize>>,
+}
+
+/// A reservation of units in a [`PermitPool`]. Dropping the permit releases them.
+pub struct Permit<K: Ord> {
+    pool: Arc<PermitPool<K>>,
+    caller: K,
+    units: usize,
+}
+
+/// The usage of a [`PermitPool`] at the time when it rejected a request.
+#[derive(Debug)]
+pub(crate) struct PoolExhausted {
+    /// Units in use by the rejected caller.
+    pub(crate) caller_usage: usize,
+    /// Units in use by all callers.
+    pub(crate) total_usage: usize,
+    /// Whether the request exceeded the per-caller limit. If not, it exceeded the total limit.
+    pub(crate) is_caller_limit: bool,
+}
+
+impl<K: Ord + Clone> PermitPool<K> {
+    /// Creates a pool that grants at most `per_caller_max` units to one caller and at most
+    /// `total_max` units in total.
+    pub fn new(per_caller_max: usize, total_max: usize) -> Arc<Self> {
+        Arc::new(Self { per_caller_max, total_max, in_use: Mutex::default() })
+    }
+
+    /// Reserves `units` for `caller` without waiting.
+    ///
+    /// # Errors
+    /// Returns an error if the reservation would exceed either limit.
+    pub fn try_acquire(
+        self: &Arc<Self>,
+        caller: K,
+        units: usize,
+    ) -> Result<Permit<K>, PoolExhausted> {
+        let mut in_use = self.in_use.lock();
+        let caller_usage = in_use.get(&caller).copied().unwrap_or_default();
+        let total_usage: usize = in_use.values().sum();
+        let is_caller_limit = caller_usage + units > self.per_caller_max;
+        if is_caller_limit || total_usage + units > self.total_max {
+            return Err(PoolExhausted { caller_usage, total_usage, is_caller_limit });
+        }
+        in_use.insert(caller.clone(), caller_usage + units);
+        Ok(Permit { pool: Arc::clone(self), caller, units })
+    }
+}
+
+impl<K: Ord> Drop for Permit<K> {
+    fn drop(&mut self) {
+        let mut in_use = self.pool.in_use.lock();
+        if let Some(usage) = in_use.get_mut(&self.caller) {
+            *usage = usage.saturating_sub(self.units);
+            if *usage == 0 {
+                in_use.remove(&self.caller);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::PermitPool;
+
+    #[test]
+    fn a_rejection_reports_the_exceeded_limit_and_the_usage() {
+        let pool = PermitPool::new(3, 4);
+        let _permits = [pool.try_acquire("a", 3).unwrap(), pool.try_acquire("b", 1).unwrap()];
+        let rejection = |caller| {
+            let error = pool.try_acquire(caller, 1).err().unwrap();
+            (error.is_caller_limit, error.caller_usage, error.total_usage)
+        };
+
+        assert_eq!(rejection("a"), (true, 3, 4));
+        assert_eq!(rejection("b"), (false, 1, 4));
+    }
+
+    #[test]
+    fn dropping_the_last_permit_of_a_caller_removes_its_entry() {
+        let pool = PermitPool::new(3, 4);
+        let first = pool.try_acquire("a", 2).unwrap();
+        let second = pool.try_acquire("a", 1).unwrap();
+
+        drop(first);
+        assert_eq!(pool.in_use.lock().get("a"), Some(&1));
+        drop(second);
+        assert!(pool.in_use.lock().is_empty());
+    }
+}

@@ -1,0 +1,133 @@
+//! Resolution of the client address and scheme for requests that arrive through a trusted proxy.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use axum::body::Body;
+use http::{HeaderMap, Request};
+
+use quorate_base::types::Network;
+
+use super::connection::Caller;
+
+const FORWARDED_FOR: &str = "x-forwarded-for";
+const FORWARDED_PROTO: &str = "x-forwarded-proto";
+
+/// The networks of the trusted proxies. `X-Forwarded-*` headers from any other peer are ignored,
+/// because a client can forge them.
+#[derive(Clone, Debug, Default)]
+pub struct Proxies(Arc<[Network]>);
+
+impl Proxies {
+    /// Trusts the proxies in `networks`.
+    #[must_use]
+    pub fn new(networks: &[Network]) -> Self {
+        Self(networks.into())
+    }
+
+    /// Wraps `service` so that the [`Caller`] of each request is the original client instead of the
+    /// proxy.
+    pub fn unveil<S, A>(&self, service: S) -> impl Fn(Request<Body>) -> A + Clone + use<S, A>
+    where
+        S: Fn(Request<Body>) -> A + Clone,
+    {
+        let proxies = self.clone();
+        move |mut request| {
+            if let Some(caller) = request.extensions().get::<Caller>().copied() {
+                let client = proxies.client(caller, request.headers());
+                request.extensions_mut().insert(client);
+            }
+            service(request)
+        }
+    }
+
+    /// Returns the original client. Each proxy appends the address of its peer to
+    /// `X-Forwarded-For`, so the client is the last entry that is not a trusted proxy. Earlier
+    /// entries come from the client and are untrusted. If the entry is not a valid address, the
+    /// client address is unknown.
+    pub(crate) fn client(&self, caller: Caller, headers: &HeaderMap) -> Caller {
+        let mut seen = caller.address;
+        let mut forwarded = false;
+        let lines = headers.get_all(FORWARDED_FOR).iter().rev();
+        let mut hops = lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','));
+        while seen.is_some_and(|address| self.is_trusted(address.ip())) {
+            let Some(hop) = hops.next() else { break };
+            forwarded = true;
+            seen = address(hop);
+        }
+        if !forwarded {
+            return caller;
+        }
+        let encrypted = headers.get(FORWARDED_PROTO).is_some_and(|scheme| scheme == "https");
+        Caller { address: seen, encrypted }
+    }
+
+    fn is_trusted(&self, address: IpAddr) -> bool {
+        let address = address.to_canonical();
+        self.0.iter().any(|network| network.has(address))
+    }
+}
+
+/// Parses an IP address with an optional port and optional brackets.
+fn address(text: &[u8]) -> Option<SocketAddr> {
+    let text = std::str::from_utf8(text).ok()?.trim();
+    let bare = text.trim_start_matches('[').trim_end_matches(']');
+    let without_port = || bare.parse().ok().map(|ip: IpAddr| SocketAddr::new(ip, 0));
+    text.parse().ok().or_else(without_port)
+}
+
+#[cfg(test)]
+mod tests {
+    use http::{HeaderMap, HeaderValue};
+
+    use super::{Caller, Proxies};
+
+    fn client(peer: &str, hops: &[&str], proto: Option<&'static str>) -> (String, bool) {
+        let networks = ["10.0.0.0/8", "127.0.0.1", "fd00::/8"].map(|text| text.parse().unwrap());
+        let mut headers = HeaderMap::new();
+        for hop in hops {
+            headers.append("x-forwarded-for", HeaderValue::from_str(hop).unwrap());
+        }
+        if let Some(proto) = proto {
+            headers.append("x-forwarded-proto", HeaderValue::from_static(proto));
+        }
+        let caller = Caller { address: Some(peer.parse().unwrap()), encrypted: false };
+        let Caller { address, encrypted } = Proxies::new(&networks).client(caller, &headers);
+        let address = address.map_or("unknown".to_owned(), |address| address.ip().to_string());
+        (address, encrypted)
+    }
+
+    #[test]
+    fn the_client_is_the_last_address_that_is_not_a_trusted_proxy() {
+        for (peer, hops, expected) in [
+            ("192.0.2.1:1", &[][..], "192.0.2.1"),
+            ("192.0.2.1:1", &["10.1.1.1"], "192.0.2.1"),
+            ("10.0.0.1:1", &[], "10.0.0.1"),
+            ("10.0.0.1:1", &["192.0.2.7"], "192.0.2.7"),
+            ("[::ffff:10.0.0.1]:1", &["192.0.2.7"], "192.0.2.7"),
+            ("10.0.0.1:1", &["1.1.1.1, 192.0.2.7"], "192.0.2.7"),
+            ("10.0.0.1:1", &["1.1.1.1", "192.0.2.7, 10.0.0.2"], "192.0.2.7"),
+            ("10.0.0.1:1", &["192.0.2.7:4711"], "192.0.2.7"),
+            ("10.0.0.1:1", &["[2001:db8::1]:4711"], "2001:db8::1"),
+            ("10.0.0.1:1", &["[2001:db8::1]"], "2001:db8::1"),
+            ("[fd00::1]:1", &["2001:db8::1"], "2001:db8::1"),
+            ("10.0.0.1:1", &["10.0.0.9"], "10.0.0.9"),
+            ("10.0.0.1:1", &["192.0.2.7, nobody"], "unknown"),
+            ("10.0.0.1:1", &[""], "unknown"),
+        ] {
+            assert_eq!(client(peer, hops, None).0, expected, "{peer} {hops:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_trusted_proxy_can_report_https() {
+        for (peer, proto, expected) in [
+            ("10.0.0.1:1", Some("https"), true),
+            ("10.0.0.1:1", Some("http"), false),
+            ("10.0.0.1:1", None, false),
+            ("192.0.2.1:1", Some("https"), false),
+        ] {
+            assert_eq!(client(peer, &["192.0.2.7"], proto).1, expected, "{peer} {proto:?}");
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! Peer connections, HTTP listeners, request signatures and HTTP clients.
+
+pub mod client;
+pub mod http;
+pub mod net;
+pub mod signature;

@@ -1,0 +1,364 @@
+//! A QUIC connection to an authenticated peer. It sends requests and matches responses to their
+//! callers.
+//!
+//! A lane is a long-lived stream shared by many callers. Its writer task sends queued frames in
+//! batches. Opening one stream per request would cost four times as much CPU.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use quinn::Connection;
+use tokio::sync::{mpsc, oneshot};
+
+use super::connection_manager::{ConnectionManager, canonical_address};
+use super::endpoint::ConnectionClass;
+use super::frame::{FrameKind, Header};
+use super::metrics;
+use super::peer::Peer;
+use super::stream::{Frame, StreamReadError, StreamReader, StreamWriter, code, pack, wrap_stream};
+use super::tcp::BulkTcpPool;
+use super::transport::{Message, PeerError, ServiceId};
+use quorate_base::env::{Monotonic, log, timeout_at};
+use quorate_base::types::NodeId;
+
+/// Number of lanes per connection. With several lanes, one lost packet does not stall all requests.
+const LANES: usize = 3;
+/// Capacity of a lane's send queue, in frames. When it is full, callers wait until their deadline.
+const LANE_QUEUE_CAPACITY: usize = 128;
+/// Maximum number of frames per write.
+const BATCH_FRAMES_MAX: usize = 64;
+/// Maximum size of a message on a lane, in bytes. Larger messages use a dedicated stream.
+pub(super) const LANE_BYTES_MAX: usize = 32 << 10;
+
+/// A response and its frame type, which distinguishes success from errors.
+type Response = (FrameKind, Message);
+
+/// A QUIC connection to a peer. Variables of this type are named `link`, to distinguish them from
+/// the underlying quinn `connection`.
+pub(super) struct PeerConnection {
+    pub(super) manager: Arc<ConnectionManager>,
+    pub(super) peer: Arc<Peer>,
+    pub(super) connection: Connection,
+    pub(super) class: ConnectionClass,
+    pub(super) tcp_pool: BulkTcpPool,
+    lanes: Vec<mpsc::Sender<Frame>>,
+    /// Pending calls by request id. `None` after the connection has closed.
+    pending: Mutex<Option<BTreeMap<u64, oneshot::Sender<Response>>>>,
+    next_id: AtomicU64,
+    _open_guard: metrics::OpenConnectionGuard,
+}
+
+impl PeerConnection {
+    /// Wraps `connection` and starts its lanes.
+    pub(super) fn start(
+        manager: &Arc<ConnectionManager>,
+        peer: Arc<Peer>,
+        connection: Connection,
+        class: ConnectionClass,
+    ) -> Arc<Self> {
+        let (lanes, queues): (Vec<_>, Vec<_>) =
+            (0..LANES).map(|_| mpsc::channel(LANE_QUEUE_CAPACITY)).unzip();
+        let name = match class {
+            ConnectionClass::Control => "control",
+            ConnectionClass::Bulk => "bulk",
+        };
+        let link = Arc::new(Self {
+            manager: Arc::clone(manager),
+            peer,
+            connection,
+            class,
+            tcp_pool: BulkTcpPool::new(),
+            lanes,
+            pending: Mutex::new(Some(BTreeMap::new())),
+            next_id: AtomicU64::new(1),
+            _open_guard: metrics::OpenConnectionGuard::new(name),
+        });
+        for queue in queues {
+            let lane = run_lane(Arc::clone(&link), queue);
+            link.spawn("peer lane", lane);
+        }
+        link
+    }
+
+    /// Spawns a detached task on this connection's runtime.
+    pub(super) fn spawn(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        self.class.spawn(&*self.manager.tasks, name, Box::pin(task));
+    }
+
+    pub(super) fn node(&self) -> NodeId {
+        self.peer.node
+    }
+
+    pub(super) fn is_alive(&self) -> bool {
+        self.connection.close_reason().is_none()
+    }
+
+    /// Sends a small request on a lane and waits for the response.
+    pub(super) async fn call(
+        &self,
+        service: ServiceId,
+        request: Message,
+        deadline: Monotonic,
+    ) -> Result<Message, PeerError> {
+        let mut waiter = self.register_call()?;
+        let frame = self.frame(FrameKind::Request, service, waiter.id, deadline, request);
+        let lane = &self.lanes[waiter.id as usize % LANES];
+        let clock = &*self.manager.clock;
+        if let Err(error) = lane.try_send(frame) {
+            let mpsc::error::TrySendError::Full(frame) = error else {
+                return Err(self.unreachable("the connection is closed"));
+            };
+            match timeout_at(clock, deadline, lane.send(frame)).await {
+                Some(Ok(())) => {}
+                Some(Err(_)) => return Err(self.unreachable("the connection is closed")),
+                None => return Err(self.unreachable("the send queue is full")),
+            }
+        }
+        match timeout_at(clock, deadline, &mut waiter.response).await {
+            Some(Ok(response)) => self.response_result(response),
+            Some(Err(_)) => Err(self.lost("")),
+            None => Err(PeerError::TimedOut { peer: self.node() }),
+        }
+    }
+
+    /// Sends a large request on a dedicated stream and waits for the response on that stream.
+    pub(super) async fn call_on_stream(
+        self: &Arc<Self>,
+        service: ServiceId,
+        request: Message,
+        deadline: Monotonic,
+    ) -> Result<Message, PeerError> {
+        let clock = &*self.manager.clock;
+        let (mut writer, mut reader) = self.open_stream(deadline).await?;
+        let frame = self.frame(FrameKind::StreamRequest, service, 0, deadline, request);
+        let exchange = Box::pin(async {
+            // Ignore write errors. A peer that rejects the request stops reading, and its response
+            // contains the reason.
+            let written = writer.write(&mut pack([frame])).await;
+            if written.is_ok() {
+                writer.finish();
+            }
+            let header = reader.header().await?.ok_or(StreamReadError::Truncated)?;
+            self.observe_header(&header);
+            Ok((header.kind, reader.message(&header).await?))
+        });
+        match timeout_at(clock, deadline, exchange).await {
+            Some(Ok(response)) => self.response_result(response),
+            Some(Err(error)) => Err(self.map_read_error(&error)),
+            None => Err(PeerError::TimedOut { peer: self.node() }),
+        }
+    }
+
+    /// Opens a bidirectional stream without sending anything.
+    pub(super) async fn open_stream(
+        self: &Arc<Self>,
+        deadline: Monotonic,
+    ) -> Result<(StreamWriter, StreamReader), PeerError> {
+        match timeout_at(&*self.manager.clock, deadline, self.connection.open_bi()).await {
+            Some(Ok((send, receive))) => Ok(wrap_stream(self, send, receive)),
+            Some(Err(error)) => Err(self.unreachable(&error.to_string())),
+            None => Err(self.unreachable("too many open transfers")),
+        }
+    }
+
+    /// Builds a frame whose header carries this node's layout version and HLC timestamp.
+    pub(super) fn frame(
+        &self,
+        kind: FrameKind,
+        service: ServiceId,
+        id: u64,
+        deadline: Monotonic,
+        message: Message,
+    ) -> Frame {
+        let timeout = deadline.since(self.manager.clock.monotonic());
+        build_frame(&self.manager, kind, service, id, timeout, message)
+    }
+
+    /// Counts an incoming frame, and reports the layout version and HLC timestamp in its header to
+    /// this node's `FrameMetadata`.
+    pub(super) fn observe_header(&self, header: &Header) {
+        metrics::record_received(header.payload_length());
+        self.manager.metadata.incoming(self.node(), header.layout_version, header.hybrid_time);
+    }
+
+    /// Removes and returns the response channel of request `id`, if its caller is still waiting.
+    /// Dropping the channel reports the response as lost.
+    pub(super) fn take_pending(&self, id: u64) -> Option<oneshot::Sender<Response>> {
+        self.pending.lock().as_mut()?.remove(&id)
+    }
+
+    /// Fails all pending calls.
+    pub(super) fn fail_pending(&self) {
+        self.pending.lock().take();
+    }
+
+    /// Closes the connection because of a protocol violation by the peer.
+    pub(super) fn close_on_violation(&self, error: &dyn std::fmt::Display) {
+        metrics::record_rejection("violation");
+        let (peer, address) = (self.node(), canonical_address(self.connection.remote_address()));
+        log::warn!(%peer, %address, %error, "connection closed after a protocol violation by the peer");
+        self.connection.close(code::VIOLATION, error.to_string().as_bytes());
+    }
+
+    pub(super) fn unreachable(&self, reason: &str) -> PeerError {
+        PeerError::Unreachable { peer: self.node(), reason: reason.to_owned() }
+    }
+
+    /// Returns the error for a stream that failed after data was sent.
+    pub(super) fn lost(&self, reason: &str) -> PeerError {
+        let reason = match self.connection.close_reason() {
+            Some(closed) => closed.to_string(),
+            None if reason.is_empty() => "the stream was closed".to_owned(),
+            None => reason.to_owned(),
+        };
+        PeerError::Lost { peer: self.node(), reason }
+    }
+
+    /// Returns the error for an unreadable response. An invalid frame also closes the connection.
+    pub(super) fn map_read_error(&self, error: &StreamReadError) -> PeerError {
+        if let StreamReadError::Frame(violation) = error {
+            self.close_on_violation(violation);
+        }
+        self.lost(&error.to_string())
+    }
+
+    fn register_call(&self) -> Result<PendingCall<'_>, PeerError> {
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let (sender, response) = oneshot::channel();
+        match self.pending.lock().as_mut() {
+            Some(pending) => pending.insert(id, sender),
+            None => return Err(self.unreachable("the connection is closed")),
+        };
+        Ok(PendingCall { link: self, id, response })
+    }
+
+    fn response_result(&self, (kind, message): Response) -> Result<Message, PeerError> {
+        let reason = || String::from_utf8_lossy(&message.body).into_owned();
+        match kind {
+            FrameKind::Response => Ok(message),
+            FrameKind::Rejected => Err(PeerError::Refused { peer: self.node(), reason: reason() }),
+            FrameKind::Failed => Err(PeerError::Failed { peer: self.node(), reason: reason() }),
+            FrameKind::Request | FrameKind::StreamRequest | FrameKind::Bulk | FrameKind::Gossip => {
+                self.close_on_violation(&"received a request frame instead of a response");
+                Err(self.lost("invalid response"))
+            }
+        }
+    }
+}
+
+/// Builds a frame whose header carries the layout version and HLC timestamp from `manager`.
+pub(super) fn build_frame(
+    manager: &ConnectionManager,
+    kind: FrameKind,
+    service: ServiceId,
+    id: u64,
+    timeout: Duration,
+    message: Message,
+) -> Frame {
+    let (layout_version, hybrid_time) = manager.metadata.outgoing();
+    // Callers reject messages over the 4 MiB limit, so both lengths fit in a u32.
+    let length = |part: &Bytes| u32::try_from(part.len()).unwrap_or(u32::MAX);
+    let header = Header {
+        kind,
+        service,
+        id,
+        timeout,
+        layout_version,
+        hybrid_time,
+        body_length: length(&message.body),
+        attachment_length: length(&message.attachment),
+    };
+    metrics::record_sent(header.payload_length());
+    Frame { header, message }
+}
+
+/// A pending call. Dropping it removes the call from the connection's table.
+struct PendingCall<'a> {
+    link: &'a PeerConnection,
+    id: u64,
+    response: oneshot::Receiver<Response>,
+}
+
+impl Drop for PendingCall<'_> {
+    fn drop(&mut self) {
+        if let Some(pending) = self.link.pending.lock().as_mut() {
+            pending.remove(&self.id);
+        }
+    }
+}
+
+/// Runs one lane until the connection closes.
+async fn run_lane(link: Arc<PeerConnection>, mut queue: mpsc::Receiver<Frame>) {
+    let connection = link.connection.clone();
+    let closed = std::pin::pin!(connection.closed());
+    let lane = std::pin::pin!(async {
+        // The stream is opened for the first frame, so an unused lane costs the peer nothing.
+        let Some(first) = queue.recv().await else { return };
+        let Ok((send, receive)) = link.connection.open_bi().await else { return };
+        let writer = StreamWriter::new(send);
+        writer.prioritize();
+        let responses = read_responses(Arc::clone(&link), StreamReader::new(receive));
+        link.spawn("peer lane answers", responses);
+        write_frames(Some(first), &mut queue, writer).await;
+        // Close the connection, because a failed lane would otherwise discard requests
+        // indefinitely.
+        link.connection.close(code::ABORTED, b"a lane broke");
+    });
+    futures_util::future::select(closed, lane).await;
+}
+
+async fn read_responses(link: Arc<PeerConnection>, mut reader: StreamReader) {
+    loop {
+        match read_response(&link, &mut reader).await {
+            Ok(true) => {}
+            Ok(false) => break,
+            Err(StreamReadError::Frame(error)) => return link.close_on_violation(&error),
+            Err(
+                StreamReadError::Truncated | StreamReadError::Stream(_) | StreamReadError::Tcp(_),
+            ) => break,
+        }
+    }
+    link.connection.close(code::ABORTED, b"a lane broke");
+}
+
+/// Reads one response and delivers it to its caller. Returns false at the end of the stream.
+async fn read_response(
+    link: &PeerConnection,
+    reader: &mut StreamReader,
+) -> Result<bool, StreamReadError> {
+    let Some(header) = reader.header().await? else {
+        return Ok(false);
+    };
+    link.observe_header(&header);
+    let message = reader.message(&header).await?;
+    if let Some(waiter) = link.take_pending(header.id) {
+        drop(waiter.send((header.kind, message)));
+    }
+    Ok(true)
+}
+
+/// Writes queued frames in batches until the queue closes or the stream fails.
+pub(super) async fn write_frames(
+    first: Option<Frame>,
+    queue: &mut mpsc::Receiver<Frame>,
+    mut writer: StreamWriter,
+) {
+    let mut batch: Vec<Frame> = first.into_iter().collect();
+    loop {
+        if batch.is_empty() && queue.recv_many(&mut batch, BATCH_FRAMES_MAX).await == 0 {
+            return writer.finish();
+        }
+        let mut chunks = pack(batch.drain(..));
+        if writer.write(&mut chunks).await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Metrics of the peer transport.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use prometheus::{HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
+
+use super::purpose::ConnectionPurpose;
+use super::transport::{Message, PeerError, ServiceId};
+use quorate_base::env::metrics;
+
+static CALLS: LazyLock<HistogramVec> = LazyLock::new(|| {
+    metrics::latencies(
+        "quorate_peer_call_seconds",
+        "Latency of requests to peers in seconds, by service id and result (ok, unreachable, \
+         timed_out, lost, refused or failed).",
+        &["service", "result"],
+    )
+});
+
+static BYTES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_peer_bytes_total",
+        "Payload bytes exchanged with peers, measured before encryption, by direction (in or out).",
+        &["direction"],
+    )
+});
+
+static BYTES_OUT: LazyLock<IntCounter> = LazyLock::new(|| BYTES.with_label_values(&["out"]));
+static BYTES_IN: LazyLock<IntCounter> = LazyLock::new(|| BYTES.with_label_values(&["in"]));
+
+static CONNECTIONS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+    metrics::gauges(
+        "quorate_peer_connections",
+        "Number of open QUIC connections to peers, by class (control or bulk).",
+        &["class"],
+    )
+});
+
+static FAR_DIALS: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_peer_far_dials_total",
+        "Number of bulk connections dialled with the large flow control windows used for \
+         high-latency peers.",
+    )
+});
+
+static TCP_CONNECTIONS: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge("quorate_peer_tcp_connections", "Number of open bulk TCP connections to peers.")
+});
+
+static TCP_DIALS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_peer_tcp_dials_total",
+        "Number of attempts to open a bulk TCP connection, by result (ok or failed). Bulk data \
+         uses QUIC while the attempts fail.",
+        &["result"],
+    )
+});
+
+static TCP_FALLBACKS: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_peer_tcp_fallbacks_total",
+        "Number of transfers that resumed over QUIC because the peer stopped acknowledging TCP \
+         segments.",
+    )
+});
+
+static TCP_BYTES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_peer_tcp_bytes_total",
+        "Bytes exchanged with peers over bulk TCP connections, measured before encryption, by \
+         direction (in or out).",
+        &["direction"],
+    )
+});
+
+static TCP_BYTES_OUT: LazyLock<IntCounter> =
+    LazyLock::new(|| TCP_BYTES.with_label_values(&["out"]));
+static TCP_BYTES_IN: LazyLock<IntCounter> = LazyLock::new(|| TCP_BYTES.with_label_values(&["in"]));
+
+static REJECTIONS: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_peer_refusals_total",
+        "Number of peer requests rejected before they reached a handler, and of failed \
+         handshakes, by reason.",
+        &["reason"],
+    )
+});
+
+/// Records the latency and result of a completed call.
+pub(super) fn record_call(
+    service: ServiceId,
+    result: &Result<Message, PeerError>,
+    elapsed: Duration,
+) {
+    let result = match result {
+        Ok(_) => "ok",
+        Err(PeerError::Unreachable { .. }) => "unreachable",
+        Err(PeerError::TimedOut { .. }) => "timed_out",
+        Err(PeerError::Lost { .. }) => "lost",
+        Err(PeerError::Refused { .. }) => "refused",
+        Err(PeerError::Failed { .. }) => "failed",
+    };
+    let service = service.0.to_string();
+    CALLS.with_label_values(&[service.as_str(), result]).observe(elapsed.as_secs_f64());
+}
+
+pub(super) fn record_sent(bytes: usize) {
+    BYTES_OUT.inc_by(bytes as u64);
+}
+
+pub(super) fn record_received(bytes: usize) {
+    BYTES_IN.inc_by(bytes as u64);
+}
+
+pub(super) fn record_dial(purpose: ConnectionPurpose) {
+    FAR_DIALS.inc_by(u64::from(purpose == ConnectionPurpose::FarBulk));
+}
+
+pub(super) fn record_tcp_dial(result: &'static str) {
+    TCP_DIALS.with_label_values(&[result]).inc();
+}
+
+pub(super) fn record_tcp_fallback() {
+    TCP_FALLBACKS.inc();
+}
+
+pub(super) fn record_tcp_sent(bytes: usize) {
+    TCP_BYTES_OUT.inc_by(bytes as u64);
+}
+
+pub(super) fn record_tcp_received(bytes: usize) {
+    TCP_BYTES_IN.inc_by(bytes as u64);
+}
+
+pub(super) fn record_rejection(reason: &'static str) {
+    REJECTIONS.with_label_values(&[reason]).inc();
+}
+
+/// Guard that counts a connection as open until the guard is dropped.
+pub(super) struct OpenConnectionGuard(IntGauge);
+
+impl OpenConnectionGuard {
+    /// Counts a QUIC connection of the given class.
+    pub(super) fn new(class: &'static str) -> Self {
+        Self::increment(CONNECTIONS.with_label_values(&[class]))
+    }
+
+    pub(super) fn tcp() -> Self {
+        Self::increment(TCP_CONNECTIONS.clone())
+    }
+
+    fn increment(open: IntGauge) -> Self {
+        open.inc();
+        Self(open)
+    }
+}
+
+impl Drop for OpenConnectionGuard {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}

@@ -1,0 +1,86 @@
+//! The parts of a request that a signature covers: method, path, query, headers and host. They are
+//! parsed once per request.
+
+use http::{HeaderMap, Method, header, request::Parts};
+
+use super::error::{AuthCode, AuthError};
+use super::percent;
+
+/// The decoded query parameters, in the order in which the client sent them.
+#[derive(Debug, Default)]
+pub struct Query {
+    /// Names and values. The value is `None` if the parameter has no `=`.
+    pub pairs: Vec<(String, Option<String>)>,
+}
+
+impl Query {
+    fn parse(raw: &str) -> Result<Self, AuthError> {
+        let pair = |text: &str| match text.split_once('=') {
+            Some((name, value)) => {
+                Ok((percent::decode_query(name)?, Some(percent::decode_query(value)?)))
+            }
+            None => Ok((percent::decode_query(text)?, None)),
+        };
+        let pairs = raw.split('&').filter(|text| !text.is_empty()).map(pair);
+        Ok(Self { pairs: pairs.collect::<Result<_, AuthError>>()? })
+    }
+
+    /// Returns the first value of the parameter `name`. A parameter without `=` has an empty value.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        let (_, value) = self.pairs.iter().find(|(other, _)| other == name)?;
+        Some(value.as_deref().unwrap_or_default())
+    }
+
+    /// Returns whether the parameter `name` is present.
+    pub fn has(&self, name: &str) -> bool {
+        self.pairs.iter().any(|(other, _)| other == name)
+    }
+}
+
+/// The parsed request line and headers of a request.
+#[derive(Debug)]
+pub struct RequestParts {
+    /// The HTTP method.
+    pub method: Method,
+    /// The percent-decoded path, used in signatures and error bodies.
+    pub path: String,
+    /// The query parameters.
+    pub query: Query,
+    /// The request headers.
+    pub headers: HeaderMap,
+    /// The host as the client sent it, including any port.
+    pub host: String,
+    /// The bucket in the host name, if the frontend supports virtual-hosted-style requests.
+    /// Signature Version 2 signs it as a prefix of the path.
+    pub host_bucket: Option<String>,
+}
+
+impl RequestParts {
+    /// Parses `parts`. `bucket_of_host` extracts the bucket from a host name.
+    ///
+    /// # Errors
+    /// Returns `InvalidURI` if the host, path or query cannot be decoded.
+    pub fn parse(
+        parts: Parts,
+        bucket_of_host: impl FnOnce(&str) -> Option<String>,
+    ) -> Result<Self, AuthError> {
+        let host = match parts.headers.get(header::HOST) {
+            Some(host) => host.to_str().map_err(|_| AuthCode::InvalidUri)?.to_owned(),
+            None => parts.uri.authority().map(ToString::to_string).unwrap_or_default(),
+        };
+        let path = percent::decode(parts.uri.path())?;
+        let query = Query::parse(parts.uri.query().unwrap_or_default())?;
+        let host_bucket = bucket_of_host(&host);
+        Ok(Self { method: parts.method, path, query, headers: parts.headers, host, host_bucket })
+    }
+
+    /// Returns whether the header is present with a non-empty value.
+    pub(crate) fn has_nonempty_header(&self, name: &str) -> bool {
+        self.headers.get_all(name).iter().any(|value| !value.is_empty())
+    }
+
+    /// Returns the value of a header. A value that is not visible ASCII is treated as absent.
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+}

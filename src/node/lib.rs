@@ -1,0 +1,57 @@
+//! The node process: configuration, wiring of the components, startup and graceful shutdown.
+//!
+//! The backend of the admin API is in `admin`, and the Vault client is in `vault`.
+//!
+//! # Invariants
+//! 1. Every injected dependency (clock, randomness, tasks, disks, network) is chosen here once, at
+//!    startup, and passed down.
+//! 2. A node serves no request until it has recovered its identity, its tables and its segments.
+
+mod brokers;
+pub mod config;
+
+mod addresses;
+mod admin;
+mod audit;
+mod certificates;
+mod console;
+mod deliveries;
+mod discovery;
+mod disk_watcher;
+mod disks;
+mod federation;
+mod full_disk_detector;
+mod imports;
+mod layout_overrides;
+mod listeners;
+mod memory;
+mod metrics;
+mod minio_admin;
+mod minio_volume;
+mod notifications;
+mod peer_readiness;
+mod peers;
+mod placements;
+mod preflight;
+mod provisioning;
+mod quorum;
+mod rebuild;
+mod reencoding;
+mod rejoin;
+mod reserve;
+mod rpc_dispatcher;
+mod s3_port;
+mod secrets;
+mod serve;
+mod sites;
+mod sizes;
+mod start;
+mod vault;
+mod websites;
+mod workers;
+
+pub use preflight::preflight;
+pub use rejoin::EmptyDirectory;
+pub use serve::serve_with_webhooks;
+pub use serve::{ServeOptions, serve};
+pub use start::{Node, NodeEnvironment, NodeSettings, StartError, StoredState};

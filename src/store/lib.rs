@@ -1,0 +1,66 @@
+//! The local storage engine. It stores one node's rows and chunks durably and verifies their
+//! checksums (Dynamo §5).
+//!
+//! # Invariants
+//! 1. An acknowledged commit is on stable storage, because its batch of rows or its seal (the
+//!    commit record of an extent) was synced first.
+//! 2. In a synced column family, [`MetaStore::get`] and [`MetaStore::scan`] return only durable
+//!    rows. A row that is queued but not yet durable is visible only to the merge that replaces it.
+//! 3. A chunk is served only if its CRC-32C matches. Corruption is a distinct error and is never
+//!    reported as absence.
+//! 4. A failed sync stops the disk, and a stopped disk acknowledges no further writes.
+//!
+//! `simulation/tests/store_crash.rs` cuts the power at every step and corrupts every part of a
+//! segment. `simulation/tests/store_conformance.rs` checks that the simulated disk and metadata
+//! store behave like the real ones.
+//!
+//! This module does not interpret values, resolve conflicts or communicate with peers.
+
+mod disk;
+mod error;
+mod meta;
+mod scratch;
+
+mod descriptors;
+mod direct_io;
+mod os_disk;
+mod page_cache;
+mod rocks;
+mod rocks_options;
+mod rocks_stats;
+mod wal_markers;
+
+mod committer;
+mod driver;
+mod metrics;
+mod rows;
+mod scan_cache;
+mod segment;
+
+pub use committer::CommitLimits;
+pub use descriptors::{max_connections_for_limit, max_peer_connections, raise_descriptor_limit};
+pub use disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
+pub use error::StoreError;
+pub use meta::{
+    Batch, Cached, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore, Operation,
+    Visit, decode_sum, encode_sum, next_prefix,
+};
+pub use os_disk::{OsDisk, OsMounts};
+pub use rocks::RocksMeta;
+pub use rocks_options::{InlineStorage, MetaOptions};
+pub use rows::{FamilyVersion, RowUpdate, Rows};
+pub use scan_cache::{ScanCache, ScanSummary};
+pub use scratch::Scratch;
+pub use segment::{
+    CachedExtent, CapacityUse, CheckedChunk, CompactionLimits, CompactionReport, CompactionStep,
+    CorruptSpan, DiskChangeError, DiskCondition, DiskDetails, DiskDirectories, Disks,
+    DisksDependencies, DrainingDisk, RecoveryReport, SealedExtent, SegmentLog, SegmentOptions,
+    SegmentStats, StoredExtent, TornTail, UnregisteredExtent, VerifiedExtent,
+    has_unflagged_missing_extents,
+};
+
+#[cfg(test)]
+mod rocks_options_tests;
+mod test_support;
+#[doc(hidden)]
+pub use test_support::ReadOnlyMeta;

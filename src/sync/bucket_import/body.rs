@@ -1,0 +1,247 @@
+//! The body of an object that is being copied from the origin, and its verification.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use http_body_util::BodyExt as _;
+
+use quorate_base::codec::Md5;
+use quorate_base::env::Clock;
+use quorate_catalog::{BodyError, BodyMd5, BodySource, ChecksumHasher, OriginObject, VerifiedBody};
+use quorate_network::client::outbound::OutboundBody;
+
+/// The rate that the origin must sustain, in bytes per second. Without it, an origin that trickles
+/// bytes would hold a copy, and the scan's batch, for an unlimited time.
+const RATE_MIN: u64 = 4 << 10;
+/// The time by which the origin may fall behind `RATE_MIN`.
+const SLACK_MAX: Duration = Duration::from_secs(60);
+
+/// The relation between an object's ETag and its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EtagKind {
+    /// The ETag is the MD5 of the data, or of the digests of the parts.
+    Digest,
+    /// The ETag cannot be computed from the data.
+    Opaque,
+}
+
+/// A body that ends after each part, and checks the whole object when its last part is verified.
+pub(super) struct OriginBody {
+    body: OutboundBody,
+    clock: Arc<dyn Clock>,
+    /// The time by which the origin may still fall behind `RATE_MIN`.
+    slack: Duration,
+    /// Received bytes that have not been returned yet.
+    buffered: Bytes,
+    /// The sizes of the current and the later parts, last part first.
+    parts: Vec<u64>,
+    part_count: usize,
+    /// The number of bytes of the current part that were returned.
+    position: u64,
+    md5: Md5,
+    md5_of_parts: Md5,
+    expected_etag: Option<String>,
+    checksums: Vec<(ChecksumHasher, String)>,
+}
+
+fn mismatch(problem: String) -> BodyError {
+    BodyError::Rejected(problem.into())
+}
+
+impl OriginBody {
+    pub(super) fn new(
+        body: OutboundBody,
+        object: &OriginObject,
+        etag: EtagKind,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        let mut parts =
+            if object.parts.is_empty() { vec![object.size] } else { object.parts.clone() };
+        parts.reverse();
+        let checksums = object.checksums.iter();
+        Self {
+            body,
+            clock,
+            slack: SLACK_MAX,
+            buffered: Bytes::new(),
+            part_count: parts.len(),
+            parts,
+            position: 0,
+            md5: Md5::default(),
+            md5_of_parts: Md5::default(),
+            expected_etag: (etag == EtagKind::Digest).then(|| object.etag.to_ascii_lowercase()),
+            checksums: checksums
+                .map(|it| (ChecksumHasher::new(it.algorithm), it.value.clone()))
+                .collect(),
+        }
+    }
+
+    /// Receives the next bytes. It needs no timer, because the client ends a stalled transfer.
+    async fn receive(&mut self) -> Result<Bytes, String> {
+        let started = self.clock.monotonic();
+        let frame = self.body.frame().await.ok_or("the response is too short")?;
+        let data = frame.map_err(|error| error.to_string())?.into_data().unwrap_or_default();
+        let earned = Duration::from_micros(data.len() as u64 * 1_000_000 / RATE_MIN);
+        let slack = (self.slack + earned).checked_sub(self.clock.monotonic().since(started));
+        let too_slow = || format!("the origin sends less than {RATE_MIN} bytes per second");
+        self.slack = slack.ok_or_else(too_slow)?.min(SLACK_MAX);
+        Ok(data)
+    }
+
+    fn verify_object(&mut self, last_md5: [u8; 16]) -> Result<(), BodyError> {
+        let actual = match self.part_count {
+            1 => hex::encode(last_md5),
+            count => {
+                format!("{}-{count}", hex::encode(std::mem::take(&mut self.md5_of_parts).finish()))
+            }
+        };
+        if let Some(expected) = self.expected_etag.as_ref().filter(|expected| **expected != actual)
+        {
+            return Err(mismatch(format!("the data has the ETag {actual}, not {expected}")));
+        }
+        for (hasher, expected) in self.checksums.drain(..) {
+            let actual = STANDARD.encode(hasher.finish());
+            if actual != expected {
+                return Err(mismatch(format!(
+                    "the data has the checksum {actual}, not {expected}"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl BodySource for OriginBody {
+    fn length(&self) -> Option<u64> {
+        self.parts.last().copied()
+    }
+
+    async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
+        let remaining = self.parts.last().map_or(0, |size| size - self.position);
+        if remaining == 0 {
+            return Ok(None);
+        }
+        while self.buffered.is_empty() {
+            self.buffered = self.receive().await.map_err(|reason| BodyError::Broken { reason })?;
+        }
+        let length = self.buffered.len().min(usize::try_from(remaining).unwrap_or(usize::MAX));
+        let piece = self.buffered.split_to(length);
+        self.position += piece.len() as u64;
+        self.md5.update(&piece);
+        self.checksums.iter_mut().for_each(|(hasher, _)| hasher.update(&piece));
+        Ok(Some(piece))
+    }
+
+    fn verify(&mut self) -> Result<VerifiedBody, BodyError> {
+        if self.parts.pop() != Some(std::mem::take(&mut self.position)) {
+            return Err(mismatch("the data is incomplete".to_owned()));
+        }
+        let md5 = std::mem::take(&mut self.md5).finish();
+        self.md5_of_parts.update(&md5);
+        if self.parts.is_empty() {
+            self.verify_object(md5)?;
+        }
+        Ok(VerifiedBody { md5: BodyMd5::Known(md5), checksums: Vec::new() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use futures_util::future::BoxFuture;
+    use futures_util::{FutureExt as _, StreamExt as _, stream};
+
+    use super::*;
+    use quorate_base::env::{Monotonic, UnixMillis};
+    use quorate_catalog::{Checksum, ChecksumAlgorithm, ChecksumKind};
+    use quorate_network::client::outbound::{full_body, stream_body};
+
+    /// A clock that shows the number of seconds that the test has stored.
+    #[derive(Default)]
+    struct ManualClock(AtomicU64);
+
+    impl Clock for ManualClock {
+        fn monotonic(&self) -> Monotonic {
+            Monotonic(Duration::from_secs(self.0.load(Ordering::Relaxed)))
+        }
+
+        fn wall(&self) -> UnixMillis {
+            UnixMillis(0)
+        }
+
+        fn sleep_until(&self, _deadline: Monotonic) -> BoxFuture<'static, ()> {
+            std::future::pending().boxed()
+        }
+    }
+
+    /// Returns the second at which a copy fails if one piece of each size arrives per second.
+    fn time_of_failure(sizes: Vec<usize>) -> Option<u64> {
+        let size = sizes.iter().sum::<usize>() as u64;
+        let clock = Arc::new(ManualClock::default());
+        let advanced = Arc::clone(&clock);
+        let pieces = stream::iter(sizes).map(move |size| {
+            advanced.0.fetch_add(1, Ordering::Relaxed);
+            Ok::<_, std::io::Error>(Bytes::from(vec![0; size]))
+        });
+        let object = OriginObject::listed(size, "etag".to_owned(), UnixMillis(0));
+        let shared = Arc::<ManualClock>::clone(&clock);
+        let mut body = OriginBody::new(stream_body(pieces), &object, EtagKind::Opaque, shared);
+        loop {
+            match body.next().now_or_never().unwrap() {
+                Ok(Some(_)) => {}
+                Ok(None) => return None,
+                Err(_) => return Some(clock.0.load(Ordering::Relaxed)),
+            }
+        }
+    }
+
+    #[test]
+    fn a_trickle_fails_even_after_a_fast_start() {
+        assert_eq!(time_of_failure(vec![4096; 300]), None);
+        assert_eq!(time_of_failure(vec![1; 300]), Some(61));
+        assert_eq!(time_of_failure([vec![4 << 20], vec![1; 300]].concat()), Some(62));
+    }
+
+    /// Returns the parts of `data`, or `None` if it does not match `object`.
+    fn read(data: &'static str, object: &OriginObject, etag: EtagKind) -> Option<Vec<Vec<u8>>> {
+        let clock = Arc::new(ManualClock::default());
+        let mut body = OriginBody::new(full_body(data), object, etag, clock);
+        let read_part = |_| {
+            let mut part = Vec::new();
+            while let Some(piece) = body.next().now_or_never()?.ok()? {
+                part.extend_from_slice(&piece);
+            }
+            body.verify().ok().map(|_| part)
+        };
+        (0..object.parts.len().max(1)).map(read_part).collect()
+    }
+
+    #[test]
+    fn wrong_or_missing_data_is_rejected() {
+        let object = OriginObject::listed(5, hex::encode(Md5::of(b"hello")), UnixMillis(0));
+        assert_eq!(read("hello", &object, EtagKind::Digest), Some(vec![b"hello".to_vec()]));
+        assert_eq!(read("jello", &object, EtagKind::Digest), None);
+        assert_eq!(read("hell", &object, EtagKind::Opaque), None);
+        let (algorithm, kind) = (ChecksumAlgorithm::Crc32, ChecksumKind::FullObject);
+        let checksums = vec![Checksum { algorithm, kind, value: "NhCmhg==".to_owned() }];
+        let object = OriginObject { checksums, ..object };
+        assert!(read("hello", &object, EtagKind::Opaque).is_some());
+        assert_eq!(read("jello", &object, EtagKind::Opaque), None);
+    }
+
+    #[test]
+    fn a_multipart_etag_is_verified_part_by_part() {
+        let digest = Md5::of(&[Md5::of(b"hel"), Md5::of(b"lo")].concat());
+        let listed = OriginObject::listed(5, format!("{}-2", hex::encode(digest)), UnixMillis(0));
+        let object = OriginObject { parts: vec![3, 2], ..listed };
+        let parts = vec![b"hel".to_vec(), b"lo".to_vec()];
+        assert_eq!(read("hello", &object, EtagKind::Digest), Some(parts));
+        assert_eq!(read("jello", &object, EtagKind::Digest), None);
+    }
+}

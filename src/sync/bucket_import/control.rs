@@ -1,0 +1,237 @@
+//! The operator's commands: starting, finishing and cancelling an import.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::Method;
+use serde::{Deserialize, Serialize};
+
+use quorate_base::env::{deadline_in, log, timeout_at};
+use quorate_catalog::{ImportState, OriginQuery, import_of};
+use quorate_cluster::tables::Level;
+use quorate_network::client::s3::S3Request;
+use quorate_registry::settings::{BucketSettings, Purpose, SubscriptionRules};
+use quorate_registry::{BucketRecord, RegistryError};
+
+use super::error::ImportError;
+use super::importer::{Importer, running_import};
+use super::progress::{ImportOptions, ImportPhase, ImportStatus, Progress};
+
+/// Time for which a cancellation searches for objects that have not been copied.
+const LOSS_SEARCH: Duration = Duration::from_secs(8);
+/// Maximum number of keys that a loss report names.
+const LOSS_KEYS_MAX: usize = 10;
+
+/// The objects that would disappear from a bucket if its import ended now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ImportLoss {
+    /// The number of objects that were not copied, or that are newer in the origin.
+    pub objects: u64,
+    /// The size of those objects, in bytes.
+    pub bytes: u64,
+    /// The first ten of their keys.
+    pub keys: Vec<String>,
+    /// Whether the whole origin was examined. Otherwise the numbers are lower bounds.
+    pub complete: bool,
+    /// The error that stopped the examination, if any.
+    pub error: Option<String>,
+}
+
+/// The result of a request to cancel an import.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CancelReport {
+    /// Whether the import has ended. It continues if objects could be lost and `force` is not set.
+    pub cancelled: bool,
+    /// The objects that were, or would be, left behind in the origin.
+    pub loss: ImportLoss,
+}
+
+fn check_bucket(bucket: &BucketRecord) -> Result<(), ImportError> {
+    let name = &bucket.name;
+    let problem = if bucket.level != Level::Strong {
+        format!("its level is not 'strong'; run 'quorate bucket set {name} --level strong'")
+    } else if bucket.lock.is_some() {
+        "it has object lock, and an import keeps neither retention periods nor legal holds".into()
+    } else if !bucket.settings.is_writable_home() {
+        "another site is its home; run the command there".to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(ImportError::Invalid(format!("cannot import into the bucket '{name}': {problem}")))
+}
+
+impl Importer {
+    /// Checks that the origin which `target` names can be listed, and returns the warnings that the
+    /// operator should see before relying on an import from it.
+    ///
+    /// # Errors
+    /// Returns an error if the target is not a readable S3 bucket.
+    pub async fn check_origin(&self, target: &str) -> Result<Vec<String>, ImportError> {
+        let origin = self.connect(&*self.target(target)?)?;
+        origin.list(&OriginQuery { max: 1, ..OriginQuery::default() }).await?;
+        let request = S3Request::bucket(Method::GET).query("versioning", "");
+        let versioning = origin.0.document(request, "VersioningConfiguration").await;
+        let is_versioned = versioning.is_ok_and(|(_, it)| it.text_of("Status").is_some());
+        let warning = "the origin is versioned; only current objects are imported, without their \
+                       version IDs, retention periods and legal holds";
+        Ok(is_versioned.then(|| warning.to_owned()).into_iter().collect())
+    }
+
+    /// Starts to import from `target` into `bucket`. If that import is running, only its options
+    /// change. When this returns, every member that is up serves the origin's objects.
+    ///
+    /// # Errors
+    /// Returns an error if the bucket or the target is unsuitable, if the bucket is being imported
+    /// from another target, or if too many members are down.
+    pub async fn start(
+        &self,
+        bucket: &BucketRecord,
+        target: &str,
+        options: ImportOptions,
+    ) -> Result<ImportStatus, ImportError> {
+        check_bucket(bucket)?;
+        let conflict = |other: &str| {
+            format!("the bucket '{}' is already being imported from '{other}'", bucket.name)
+        };
+        let running = import_of(bucket);
+        if let Some(other) = running.filter(|import| import.target != target) {
+            return Err(ImportError::Conflict(conflict(&other.target)));
+        }
+        let probe = self.connect_for(bucket, target)?.0.head_bucket().await;
+        if probe.is_err_and(|error| error.status() == Some(409)) {
+            let reason = format!("the target '{target}' is the bucket '{}' itself", bucket.name);
+            return Err(ImportError::Invalid(reason));
+        }
+        let (generation, started_unix_ms) = (self.new_generation(), self.clock().wall().0);
+        let reset = |progress: &mut Progress| {
+            if running.is_none() {
+                let target = target.to_owned();
+                *progress = Progress { target, started_unix_ms, ..Progress::default() };
+            }
+            (progress.options, progress.generation) = (options, generation);
+            Ok(())
+        };
+        self.change_progress(bucket.id, reset).await?;
+        let subscribe = |settings: &mut BucketSettings| {
+            let subscriptions = &mut settings.subscriptions;
+            if let Some(other) = subscriptions.of(Purpose::Import).find(|it| it.target != target) {
+                return Err(RegistryError::Refused { reason: conflict(&other.target) });
+            }
+            subscriptions
+                .replace(Purpose::Import, vec![(target.into(), SubscriptionRules::Import)]);
+            Ok(())
+        };
+        let bucket = Box::pin(self.registry().change_settings_fenced(bucket, subscribe)).await?;
+        self.current_status(&bucket)
+    }
+
+    /// Starts a new comparison, and lets the import end if that comparison is clean. An import that
+    /// is still in its first pass continues that pass.
+    ///
+    /// # Errors
+    /// Returns an error if the bucket's import was cancelled or the registry is unavailable.
+    pub async fn finish(&self, bucket: &BucketRecord) -> Result<ImportStatus, ImportError> {
+        if let Some(status) = self.status(bucket).filter(|it| it.state == ImportPhase::Finished) {
+            return Ok(status);
+        }
+        running_import(bucket)?;
+        let generation = self.new_generation();
+        let restart = |progress: &mut Progress| {
+            (progress.options.manual_finish, progress.generation) = (false, generation);
+            progress.error = None;
+            if progress.passes > 0 && progress.outcome.is_none() {
+                (progress.after, progress.current, progress.last) = <_>::default();
+            }
+            Ok(())
+        };
+        self.change_progress(bucket.id, restart).await?;
+        self.current_status(bucket)
+    }
+
+    /// Returns the objects that ending the import now would leave behind. The search is limited to
+    /// a few seconds.
+    ///
+    /// # Errors
+    /// Returns an error if the bucket is not being imported.
+    pub async fn loss(&self, bucket: &BucketRecord) -> Result<ImportLoss, ImportError> {
+        running_import(bucket)?;
+        let (mut loss, clock) = (ImportLoss::default(), &**self.clock());
+        let search = Box::pin(self.search_loss(bucket, &mut loss));
+        let result = timeout_at(clock, deadline_in(clock, LOSS_SEARCH), search).await;
+        loss.error = result.and_then(Result::err).map(|error| error.to_string());
+        Ok(loss)
+    }
+
+    async fn search_loss(
+        &self,
+        bucket: &BucketRecord,
+        loss: &mut ImportLoss,
+    ) -> Result<(), ImportError> {
+        let origin = self.origin_of(bucket)?;
+        let mut query = OriginQuery { max: 1000, ..OriginQuery::default() };
+        loop {
+            let page = origin.list(&query).await?;
+            let Some(page) = self.catalog.compare_with_origin(bucket, page).await? else {
+                return Ok(());
+            };
+            for (key, object, _) in page.objects.iter().filter(|it| it.2 != ImportState::Settled) {
+                loss.objects += 1;
+                loss.bytes = loss.bytes.saturating_add(object.size);
+                if loss.keys.len() < LOSS_KEYS_MAX {
+                    loss.keys.push(String::from_utf8_lossy(key).into_owned());
+                }
+            }
+            let Some(next) = page.next else {
+                loss.complete = true;
+                return Ok(());
+            };
+            query.after = next;
+        }
+    }
+
+    /// Ends the import without a comparison. Objects that were not copied stay only in the origin.
+    ///
+    /// # Errors
+    /// Returns an error if the bucket is not being imported or too many members are down.
+    pub async fn cancel(&self, bucket: &BucketRecord) -> Result<(), ImportError> {
+        running_import(bucket)?;
+        let (generation, now) = (self.new_generation(), self.clock().wall());
+        let cancel = |progress: &mut Progress| {
+            progress.generation = generation;
+            progress.outcome.get_or_insert((ImportPhase::Cancelled, now));
+            Ok(())
+        };
+        self.change_progress(bucket.id, cancel).await?;
+        self.unsubscribe(bucket).await
+    }
+
+    /// Removes the subscription that `bucket` has, but not that of a later import.
+    pub(super) async fn unsubscribe(&self, bucket: &BucketRecord) -> Result<(), ImportError> {
+        let id = running_import(bucket)?.id;
+        let remove = |settings: &mut BucketSettings| {
+            if settings.subscriptions.get(id).is_some() {
+                settings.subscriptions.replace(Purpose::Import, Vec::new());
+            }
+            Ok(())
+        };
+        Box::pin(self.registry().change_settings_fenced(bucket, remove)).await?;
+        log::info!(bucket = %bucket.name, "import ended");
+        Ok(())
+    }
+
+    fn new_generation(&self) -> u64 {
+        // The document is JSON, whose readers may not represent larger integers.
+        self.catalog.coordinator().site().entropy.next_u64() >> 12
+    }
+
+    fn current_status(&self, bucket: &BucketRecord) -> Result<ImportStatus, ImportError> {
+        let current: Option<Arc<BucketRecord>> = self.registry().bucket_by_id(bucket.id);
+        current.and_then(|bucket| self.status(&bucket)).ok_or_else(|| {
+            ImportError::Conflict(format!(
+                "the bucket '{}' changed; retry the command",
+                bucket.name
+            ))
+        })
+    }
+}

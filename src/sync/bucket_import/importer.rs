@@ -1,0 +1,281 @@
+//! The importer, which serves the catalog's requests for the origins of imports and copies objects.
+//!
+//! Each copy runs in its own task, which all requests for the key on this node share. A client that
+//! times out and retries therefore does not start the copy again.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use async_trait::async_trait;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared};
+use http::{HeaderMap, HeaderValue, header};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use quorate_base::env::{Clock, is_bulk, log};
+use quorate_base::types::{BucketId, Key};
+use quorate_catalog::{
+    Catalog, CatalogError, Origin, OriginObject, OriginPage, OriginQuery, OriginRead, import_of,
+};
+use quorate_network::client::outbound::Connector;
+use quorate_network::client::s3::S3Client;
+use quorate_network::client::{Credentials, Endpoint};
+use quorate_registry::settings::{Subscription, SubscriptionId};
+use quorate_registry::{BucketRecord, Registry, Target};
+
+use super::error::ImportError;
+use super::metrics;
+use super::remote::{RemoteOrigin, importer_agent};
+
+/// Size up to which a GET waits for the object's copy, in bytes. A larger object is streamed from
+/// the origin while it is copied in the background.
+const AWAITED_BYTES_MAX: u64 = 4 << 20;
+/// Maximum number of concurrent copies on one node.
+const COPIES_MAX: usize = 128;
+/// Number of concurrent copies at which a read no longer starts a copy in the background.
+const BACKGROUND_COPIES_MAX: usize = 24;
+
+/// The result of a copy that did not fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CopyOutcome {
+    Copied,
+    /// The key was no longer vacant, or the import had ended.
+    Superseded,
+    /// The origin does not have the key.
+    Absent,
+}
+
+/// The bucket, the import and the key of a copy.
+type CopyId = (BucketId, Option<SubscriptionId>, Key);
+type CopyResult = Result<CopyOutcome, ImportError>;
+type SharedCopy = Shared<BoxFuture<'static, CopyResult>>;
+
+/// A node's component for imports.
+pub struct Importer {
+    pub(super) catalog: Catalog,
+    connector: Arc<dyn Connector>,
+    pub(super) this: Weak<Self>,
+    copies: Mutex<BTreeMap<CopyId, SharedCopy>>,
+}
+
+impl Importer {
+    /// Creates the importer and connects `catalog` to it. The caller must keep the importer, and
+    /// start [`Importer::worker`].
+    #[must_use]
+    pub fn new(catalog: Catalog, connector: Arc<dyn Connector>) -> Arc<Self> {
+        Arc::new_cyclic(|this: &Weak<Self>| {
+            catalog.rely_on_origin(Weak::<Self>::clone(this));
+            Self { catalog, connector, this: Weak::clone(this), copies: Mutex::default() }
+        })
+    }
+
+    pub(super) fn registry(&self) -> &Registry {
+        self.catalog.directory()
+    }
+
+    pub(super) fn clock(&self) -> &Arc<dyn Clock> {
+        &self.catalog.coordinator().site().clock
+    }
+
+    /// Returns the target with this name.
+    pub(super) fn target(&self, name: &str) -> Result<Arc<Target>, ImportError> {
+        self.registry().target(name).ok_or_else(|| {
+            let reason = format!("the target '{name}' does not exist; see 'quorate target list'");
+            ImportError::Invalid(reason)
+        })
+    }
+
+    /// Returns a client for the bucket that `target` names.
+    pub(super) fn connect(&self, target: &Target) -> Result<RemoteOrigin, ImportError> {
+        let invalid = |problem: &dyn std::fmt::Display| {
+            ImportError::Invalid(format!("cannot import from '{}': {problem}", target.name))
+        };
+        let remote = target.s3.as_ref();
+        let remote =
+            remote.ok_or_else(|| invalid(&"it is not an S3 target; add one with --bucket"))?;
+        let endpoint = target.url.expose().parse().ok().and_then(|url| Endpoint::of(&url));
+        let endpoint = endpoint.ok_or_else(|| invalid(&"its URL is invalid"))?;
+        let outbound =
+            self.connector.outbound(target.ca_pem.as_deref()).map_err(|it| invalid(&it))?;
+        let credentials = Credentials {
+            access_key_id: remote.access_key_id.clone(),
+            secret_access_key: remote.secret_access_key.0.clone(),
+            region: remote.region.clone(),
+        };
+        let clock = Arc::clone(self.clock());
+        Ok(RemoteOrigin(S3Client::new(outbound, clock, endpoint, &remote.bucket, credentials)))
+    }
+
+    /// Returns a client that imports from the target `name` into `bucket`.
+    pub(super) fn connect_for(
+        &self,
+        bucket: &BucketRecord,
+        name: &str,
+    ) -> Result<RemoteOrigin, ImportError> {
+        let target = self.target(name)?;
+        if !target.allows(bucket) {
+            let reason = format!("the target '{name}' does not allow the bucket '{}'", bucket.name);
+            return Err(ImportError::Invalid(reason));
+        }
+        let agent = HeaderValue::from_str(&importer_agent(bucket.id)).ok();
+        let headers: HeaderMap =
+            agent.map(|agent| (header::USER_AGENT, agent)).into_iter().collect();
+        Ok(RemoteOrigin(self.connect(&target)?.0.with_headers(headers)))
+    }
+
+    /// Returns the origin of the import that `bucket` has.
+    pub(super) fn origin_of(&self, bucket: &BucketRecord) -> Result<RemoteOrigin, ImportError> {
+        self.connect_for(bucket, &running_import(bucket)?.target)
+    }
+
+    /// Starts to copy `key`, or joins its running copy. Returns an error if `copies_max` copies of
+    /// other keys are running.
+    pub(super) fn start_copy(
+        &self,
+        bucket: &BucketRecord,
+        (key, size): (&Key, Option<u64>),
+        copies_max: usize,
+    ) -> Result<SharedCopy, ImportError> {
+        let busy = || ImportError::Unavailable("this node is copying too many objects".to_owned());
+        let id = (bucket.id, import_of(bucket).map(|import| import.id), key.clone());
+        let (sender, receiver) = oneshot::channel();
+        let stopped = |_| Err(ImportError::Unavailable("this node is shutting down".to_owned()));
+        let copy = receiver.map(move |result| result.unwrap_or_else(stopped)).boxed().shared();
+        let importer = self.this.upgrade().ok_or_else(busy)?;
+        {
+            let mut copies = self.copies.lock();
+            if let Some(running) = copies.get(&id) {
+                return Ok(running.clone());
+            }
+            if copies.len() >= copies_max.min(COPIES_MAX) {
+                return Err(busy());
+            }
+            copies.insert(id.clone(), copy.clone());
+        }
+        let bucket = bucket.clone();
+        let task = async move {
+            let result = Box::pin(importer.copy_now(&bucket, &id.2)).await;
+            importer.copies.lock().remove(&id);
+            let label = match &result {
+                Ok(CopyOutcome::Copied) => "copied",
+                Ok(CopyOutcome::Superseded) => "superseded",
+                Ok(CopyOutcome::Absent) => "absent",
+                Err(_) => "failed",
+            };
+            metrics::COPIES.with_label_values(&[label]).inc();
+            drop(sender.send(result));
+        };
+        let tasks = &self.catalog.coordinator().site().tasks;
+        match is_bulk(size) {
+            true => tasks.spawn_bulk("import copy", task.boxed()).detach(),
+            false => tasks.spawn("import copy", task.boxed()).detach(),
+        }
+        Ok(copy)
+    }
+
+    /// Copies `key`, and waits for the result.
+    pub(super) async fn copy_object(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        size: Option<u64>,
+    ) -> CopyResult {
+        self.start_copy(bucket, (key, size), COPIES_MAX)?.await
+    }
+
+    async fn copy_now(&self, bucket: &BucketRecord, key: &Key) -> CopyResult {
+        let (origin, clock) = (self.origin_of(bucket)?, Arc::clone(self.clock()));
+        let Some((object, mut body)) = origin.download(key, clock).await? else {
+            return Ok(CopyOutcome::Absent);
+        };
+        let size = object.size;
+        if !self.catalog.store_imported(bucket, key, object, &mut body).await? {
+            return Ok(CopyOutcome::Superseded);
+        }
+        metrics::COPIED_BYTES.inc_by(size);
+        Ok(CopyOutcome::Copied)
+    }
+
+    async fn open_object(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<OriginRead, ImportError> {
+        let origin = self.origin_of(bucket)?;
+        let Some(mut object) = origin.head(key).await? else { return Ok(OriginRead::Absent) };
+        let size = Some(object.size);
+        if object.size > AWAITED_BYTES_MAX {
+            // The scan copies the object if this node is too busy now.
+            drop(self.start_copy(bucket, (key, size), BACKGROUND_COPIES_MAX));
+        } else {
+            match self.copy_object(bucket, key, size).await {
+                Ok(CopyOutcome::Absent) => return Ok(OriginRead::Absent),
+                Ok(CopyOutcome::Copied | CopyOutcome::Superseded) => return Ok(OriginRead::Copied),
+                // The object stays readable although a quota or a full disk prevents its copy.
+                Err(ImportError::Unavailable(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        object.tags = origin.tags(key).await?;
+        let (key, etag) = (key.clone(), object.etag.clone());
+        let reader = move |range| origin.clone().read(key.clone(), etag.clone(), range);
+        Ok(OriginRead::Remote(object, Arc::new(reader)))
+    }
+
+    async fn describe_object(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<Option<OriginObject>, ImportError> {
+        let origin = self.origin_of(bucket)?;
+        let Some(object) = origin.head(key).await? else { return Ok(None) };
+        // Policies can depend on tags, and not every store reports their number for a HEAD.
+        Ok(Some(OriginObject { tags: origin.tags(key).await?, ..object }))
+    }
+}
+
+/// Returns the subscription of the bucket's import.
+pub(super) fn running_import(bucket: &BucketRecord) -> Result<&Subscription, ImportError> {
+    import_of(bucket).ok_or_else(|| {
+        ImportError::Conflict(format!("the bucket '{}' is not being imported", bucket.name))
+    })
+}
+
+/// Counts a client's request to the origin, and converts its error.
+fn for_client<T>(bucket: &BucketRecord, result: Result<T, ImportError>) -> Result<T, CatalogError> {
+    let label = if result.is_ok() { "ok" } else { "failed" };
+    metrics::CLIENT_REQUESTS.with_label_values(&[label]).inc();
+    result.map_err(|error| {
+        log::debug!(bucket = %bucket.name, %error, "request to the origin of an import failed");
+        error.into()
+    })
+}
+
+#[async_trait]
+impl Origin for Importer {
+    async fn describe(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+    ) -> Result<Option<OriginObject>, CatalogError> {
+        for_client(bucket, self.describe_object(bucket, key).await)
+    }
+
+    async fn open(&self, bucket: &BucketRecord, key: &Key) -> Result<OriginRead, CatalogError> {
+        for_client(bucket, self.open_object(bucket, key).await)
+    }
+
+    async fn copy(&self, bucket: &BucketRecord, key: &Key) -> Result<(), CatalogError> {
+        for_client(bucket, self.copy_object(bucket, key, None).await.map(drop))
+    }
+
+    async fn list(
+        &self,
+        bucket: &BucketRecord,
+        query: &OriginQuery,
+    ) -> Result<OriginPage, CatalogError> {
+        let listed = async { self.origin_of(bucket)?.list(query).await };
+        for_client(bucket, listed.await)
+    }
+}

@@ -1,0 +1,308 @@
+//! Requests to the origin of one import. The origin is not trusted, so its metadata is checked
+//! against the limits that apply to clients.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use http::{HeaderMap, HeaderValue, Method};
+use http_body_util::BodyExt as _;
+
+use quorate_base::env::Clock;
+use quorate_base::types::{BucketId, Key};
+use quorate_catalog::{
+    CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, OriginEntry, OriginObject, OriginPage,
+    OriginQuery,
+};
+use quorate_network::client::outbound::OutboundBody;
+use quorate_network::client::s3::{
+    ListQuery, ObjectPage, RemoteError, RemoteHead, S3Client, S3Request,
+};
+use quorate_registry::settings::Tags;
+
+use super::body::{EtagKind, OriginBody};
+use super::error::ImportError;
+
+/// The headers that are stored with an object, in addition to its user metadata.
+const STORED_HEADERS: [&str; 7] = [
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-type",
+    "expires",
+    "x-amz-website-redirect-location",
+];
+/// Maximum total size of the stored headers, in bytes. Some stores allow more metadata than S3.
+const HEADER_BYTES_MAX: usize = 16 << 10;
+/// Maximum length of an ETag, in bytes.
+const ETAG_BYTES_MAX: usize = 128;
+/// Maximum number of parts of an object.
+const PARTS_MAX: usize = 10_000;
+/// Number of part sizes that are requested concurrently.
+const CONCURRENT_PART_REQUESTS: usize = 8;
+/// Maximum number of consecutive pages without a usable entry in the origin's listing.
+const EMPTY_PAGES_MAX: usize = 100;
+/// The header that reports server-side encryption.
+const ENCRYPTION_HEADER: &str = "x-amz-server-side-encryption";
+/// The error codes with which MinIO rejects a name that it cannot store.
+const UNSTORABLE_NAME_CODES: [&str; 2] = ["XMinioInvalidObjectName", "XMinioInvalidResourceName"];
+
+/// Returns the `User-Agent` of the requests that import into `bucket`. A bucket recognizes by it
+/// that it has been named as its own origin.
+#[must_use]
+pub fn importer_agent(bucket: BucketId) -> String {
+    format!("Quorate-Import/{bucket}")
+}
+
+fn is_unstorable_name(error: &RemoteError) -> bool {
+    UNSTORABLE_NAME_CODES.contains(&error.code())
+}
+
+fn malformed(problem: &str) -> ImportError {
+    RemoteError::Malformed(problem.to_owned()).into()
+}
+
+fn if_match(etag: &str) -> HeaderMap {
+    let value = HeaderValue::from_str(&format!("\"{etag}\"")).ok();
+    value.map(|value| (http::header::IF_MATCH, value)).into_iter().collect()
+}
+
+/// Returns the number of parts that a multipart ETag states.
+fn part_count(etag: &str) -> Option<usize> {
+    etag.split_once('-')?.1.parse().ok().filter(|count| (2..=PARTS_MAX).contains(count))
+}
+
+/// Returns the object that `head` describes, without tags and parts.
+fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> {
+    let mut headers = Vec::new();
+    for name in head.headers.keys().map(http::HeaderName::as_str) {
+        if STORED_HEADERS.contains(&name) || name.starts_with("x-amz-meta-") {
+            // Stored headers have one character for each byte.
+            let text =
+                |value: &HeaderValue| value.as_bytes().iter().copied().map(char::from).collect();
+            let values: Vec<String> = head.headers.get_all(name).iter().map(text).collect();
+            headers.push((name.to_owned(), values.join(",")));
+        }
+    }
+    // A PUT rejects any other redirect, and so does the receiver of a replica.
+    headers.retain(|(name, value)| {
+        name != "x-amz-website-redirect-location"
+            || ["/", "http://", "https://"].iter().any(|prefix| value.starts_with(prefix))
+    });
+    headers.sort_unstable();
+    let bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if bytes > HEADER_BYTES_MAX {
+        let reason =
+            format!("the object has {bytes} bytes of metadata; the limit is {HEADER_BYTES_MAX}");
+        return Err(ImportError::Invalid(reason));
+    }
+    let is_token = head.etag.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'"');
+    if head.etag.is_empty() || head.etag.len() > ETAG_BYTES_MAX || !is_token {
+        return Err(malformed("the ETag is missing, too long or malformed"));
+    }
+    let modified = head.last_modified.ok_or_else(|| malformed("Last-Modified is missing"))?;
+    let checksum = |algorithm: ChecksumAlgorithm| {
+        let name = format!("x-amz-checksum-{algorithm:?}").to_ascii_lowercase();
+        // A composite checksum ends with the number of parts, which Base64 cannot contain.
+        let is_whole = head.header("x-amz-checksum-type") != Some("COMPOSITE");
+        let value =
+            head.header(&name).filter(|it| is_whole && !it.contains('-') && it.len() <= 88)?;
+        Some(Checksum { algorithm, kind: ChecksumKind::FullObject, value: value.to_owned() })
+    };
+    Ok(OriginObject {
+        headers,
+        checksums: ChecksumAlgorithm::ALL.into_iter().filter_map(checksum).collect(),
+        is_encrypted: head.header(ENCRYPTION_HEADER).is_some(),
+        ..OriginObject::listed(head.size, head.etag.clone(), modified)
+    })
+}
+
+/// Returns whether the ETag of `object` can be computed from its data. With SSE-S3, that holds for
+/// a single part in all stores, but not for several parts in MinIO.
+fn etag_kind(head: &RemoteHead, object: &OriginObject) -> EtagKind {
+    let digest = object.etag.split_once('-').map_or(object.etag.as_str(), |(digest, _)| digest);
+    let is_md5 = digest.len() == 32 && digest.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_computable = match head.header(ENCRYPTION_HEADER) {
+        None if !object.parts.is_empty() => true,
+        None | Some("AES256") => digest == object.etag,
+        Some(_) => false,
+    };
+    if is_md5 && is_computable { EtagKind::Digest } else { EtagKind::Opaque }
+}
+
+/// Returns the entries of `page` that follow `query.after`, in order.
+fn entries_of(page: ObjectPage, query: &OriginQuery) -> Vec<OriginEntry> {
+    let objects = page.objects.into_iter().map(|it| OriginEntry {
+        position: it.key.into(),
+        object: Some(OriginObject::listed(it.size, it.etag, it.last_modified)),
+    });
+    let prefixes = page
+        .common_prefixes
+        .into_iter()
+        .map(|it| OriginEntry { position: it.into(), object: None });
+    let mut entries: Vec<OriginEntry> = objects.chain(prefixes).collect();
+    entries.retain(|OriginEntry { position, object }| {
+        // A common prefix is listed if the listing starts inside it.
+        let contains_start = object.is_none() && query.after.starts_with(position);
+        let follows = *position > query.after || (contains_start && *position != query.after);
+        follows && position.starts_with(&query.prefix)
+    });
+    entries.sort_by(|one, other| one.position.cmp(&other.position));
+    entries.dedup_by(|one, other| one.position == other.position);
+    entries
+}
+
+/// The origin of one import. It is cheap to clone.
+#[derive(Clone)]
+pub(super) struct RemoteOrigin(pub(super) S3Client);
+
+impl RemoteOrigin {
+    /// Returns the metadata of an object without its tags, or `None` if the key does not exist.
+    pub(super) async fn head(&self, key: &Key) -> Result<Option<OriginObject>, ImportError> {
+        let request = S3Request::new(Method::HEAD, key.as_str());
+        let head = match self.0.execute(request.header("x-amz-checksum-mode", "ENABLED")).await {
+            Ok(headers) => Some(RemoteHead::of(headers)?),
+            // Only the error code of a GET distinguishes a missing key from a missing bucket.
+            Err(error) if matches!(error.status(), Some(400 | 404)) => {
+                self.get(key, HeaderMap::new()).await?.map(|(head, _)| head)
+            }
+            Err(error) => return Err(error.into()),
+        };
+        head.as_ref().map(object_of).transpose()
+    }
+
+    async fn get(
+        &self,
+        key: &Key,
+        mut headers: HeaderMap,
+    ) -> Result<Option<(RemoteHead, OutboundBody)>, ImportError> {
+        headers.insert("x-amz-checksum-mode", HeaderValue::from_static("ENABLED"));
+        match self.0.get_object(key.as_str(), None, headers).await {
+            Err(error) if is_unstorable_name(&error) => Ok(None),
+            result => Ok(result?),
+        }
+    }
+
+    /// Returns the tags of an object. An origin without tagging has none.
+    pub(super) async fn tags(&self, key: &Key) -> Result<Tags, ImportError> {
+        let pairs = match self.0.get_tags(key.as_str(), None).await {
+            Err(error) if error.status() == Some(501) => Vec::new(),
+            result => result?,
+        };
+        let invalid =
+            |error| ImportError::Invalid(format!("the object has an invalid tag: {error}"));
+        Tags::new(pairs, Tags::STORED_MAX).map_err(invalid)
+    }
+
+    /// Starts the download of a whole object, or returns `None` if the key does not exist.
+    pub(super) async fn download(
+        &self,
+        key: &Key,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Option<(OriginObject, OriginBody)>, ImportError> {
+        let Some((mut head, mut body)) = self.get(key, HeaderMap::new()).await? else {
+            return Ok(None);
+        };
+        let mut parts = Vec::new();
+        if let Some(count) = part_count(&head.etag) {
+            // The origin could close a response that stays unread while the parts are queried.
+            drop(body);
+            parts = self.part_sizes(key, &head, count).await?;
+            let Some(again) = self.get(key, if_match(&head.etag)).await? else { return Ok(None) };
+            if (&again.0.etag, again.0.size) != (&head.etag, head.size) {
+                return Err(malformed("the object changed during the copy"));
+            }
+            (head, body) = again;
+        }
+        let mut object = OriginObject { parts, ..object_of(&head)? };
+        if head.header("x-amz-tagging-count").is_some_and(|count| count != "0") {
+            object.tags = self.tags(key).await?;
+        }
+        let body = OriginBody::new(body, &object, etag_kind(&head, &object), clock);
+        Ok(Some((object, body)))
+    }
+
+    /// Returns the sizes of an object's `count` parts, or nothing if the origin does not know them.
+    async fn part_sizes(
+        &self,
+        key: &Key,
+        object: &RemoteHead,
+        count: usize,
+    ) -> Result<Vec<u64>, ImportError> {
+        let size_of = |number: usize| async move {
+            let request = S3Request::new(Method::HEAD, key.as_str());
+            let request = request.query("partNumber", &number.to_string());
+            let headers = match self.0.execute(request).await {
+                Err(error) if matches!(error.status(), Some(400 | 416 | 501)) => return Ok(None),
+                result => result?,
+            };
+            let number = |name: &str| headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
+            let is_part = number("x-amz-mp-parts-count") == Some(count as u64);
+            Ok::<_, ImportError>(number("content-length").filter(|_| is_part))
+        };
+        let Some(first) = size_of(1).await? else { return Ok(Vec::new()) };
+        let others = stream::iter(2..=count).map(size_of).buffered(CONCURRENT_PART_REQUESTS);
+        let others: Vec<Option<u64>> = others.boxed().try_collect().await?;
+        let sizes: Vec<u64> = std::iter::once(first).chain(others.into_iter().flatten()).collect();
+        let total = sizes.iter().try_fold(0u64, |sum, size| sum.checked_add(*size));
+        Ok(if sizes.len() == count && total == Some(object.size) { sizes } else { Vec::new() })
+    }
+
+    /// Streams a range of the object with this ETag.
+    pub(super) fn read(
+        self,
+        key: Key,
+        etag: String,
+        range: Range<u64>,
+    ) -> BoxStream<'static, Result<Bytes, CatalogError>> {
+        let opened = async move {
+            match self.0.get_object(key.as_str(), Some(range), if_match(&etag)).await? {
+                Some((head, body)) if head.etag == etag => {
+                    let broken = |error: Box<_>| ImportError::Corrupt(format!("{error}"));
+                    Ok(body.into_data_stream().map_err(broken))
+                }
+                _ => Err(malformed("the object changed during the read")),
+            }
+        };
+        stream::once(opened).try_flatten().map_err(CatalogError::from).boxed()
+    }
+
+    /// Lists one page.
+    pub(super) async fn list(&self, query: &OriginQuery) -> Result<OriginPage, ImportError> {
+        let is_inside = query.after.starts_with(&query.prefix);
+        if !is_inside && query.after > query.prefix {
+            return Ok(OriginPage::default());
+        }
+        let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
+        let (prefix, delimiter) = (text(&query.prefix), query.delimiter.as_ref().map(text));
+        // MinIO rejects a start that is outside the prefix.
+        let after = Some(text(&query.after)).filter(|after| is_inside && !after.is_empty());
+        let mut continuation = None;
+        for _ in 0..EMPTY_PAGES_MAX {
+            let request = ListQuery {
+                prefix: &prefix,
+                delimiter: delimiter.as_deref(),
+                start_after: after.as_deref(),
+                continuation: continuation.as_deref(),
+                // The origin may repeat the common prefix after which the listing starts.
+                max_keys: Some(query.max.saturating_add(1).min(1000)),
+            };
+            let mut page = match self.0.list_objects(request).await {
+                Err(error) if is_unstorable_name(&error) && after.is_none() => {
+                    ObjectPage::default()
+                }
+                result => result?,
+            };
+            continuation = page.next.take();
+            let entries = entries_of(page, query);
+            let last = entries.last().map(|entry| entry.position.clone());
+            if continuation.is_none() || last.is_some() {
+                return Ok(OriginPage { entries, end: continuation.and(last) });
+            }
+        }
+        Err(malformed("the listing does not advance"))
+    }
+}

@@ -1,0 +1,333 @@
+//! The background scan, which copies the objects that no client has asked for and ends the import.
+//!
+//! One live member scans each bucket. It makes passes over the origin's listing, and copies every
+//! key that is still vacant. A pass after the first that finds nothing to do is the comparison that
+//! ends the import.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use quorate_base::env::{Monotonic, NextStep, Step, TaskHandle, Worker, log};
+use quorate_base::types::{BucketId, Key, NodeId};
+use quorate_catalog::{ImportState, OriginQuery, import_of};
+use quorate_cluster::membership::Liveness;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::SubscriptionId;
+
+use super::error::ImportError;
+use super::importer::{CopyOutcome, Importer};
+use super::metrics;
+use super::progress::{DOCUMENT_PREFIX, ImportPhase, Progress};
+
+/// Interval at which a node checks which buckets it must scan.
+const ASSIGNMENT_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of objects that the scans of one node copy concurrently.
+const CONCURRENT_COPIES: usize = 16;
+/// Number of keys that a pass lists at once.
+const PAGE_KEYS: usize = 500;
+/// Number of objects, and their size in bytes, at which a batch of copies ends before its page does.
+/// The position and the counts advance only between batches.
+const BATCH_OBJECTS: usize = 128;
+const BATCH_BYTES: u64 = 1 << 30;
+/// Time at the bandwidth limit above which the listed size of an object is confirmed first.
+const UNCONFIRMED_COST_MAX: Duration = Duration::from_secs(60);
+/// Minimum interval at which a scan stores its position.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
+/// Delay after the origin or the bucket could not be listed.
+const RETRY_DELAY: Duration = Duration::from_secs(3);
+/// Number of consecutive failed attempts after which the error is reported.
+const FAILURES_REPORTED: u32 = 2;
+/// Delay before a comparison that follows one which could not end the import. It doubles with each
+/// such comparison, up to `PASS_DELAY_MAX`.
+const PASS_DELAY_MIN: Duration = Duration::from_secs(5);
+const PASS_DELAY_MAX: Duration = Duration::from_secs(600);
+
+/// The state of the worker that starts and stops this node's scans.
+struct Scheduler {
+    importer: Weak<Importer>,
+    /// The scans by bucket, subscription and generation of the progress.
+    scans: BTreeMap<(BucketId, SubscriptionId, u64), TaskHandle>,
+    permits: Arc<Semaphore>,
+}
+
+impl Importer {
+    /// Returns the worker that runs the background scans for which this node is responsible.
+    #[must_use]
+    pub fn worker(&self) -> Worker {
+        let (importer, permits) = (Weak::clone(&self.this), Semaphore::new(CONCURRENT_COPIES));
+        let scheduler = Scheduler { importer, scans: BTreeMap::new(), permits: Arc::new(permits) };
+        let step: Step<Scheduler> = |scheduler| scheduler.step().boxed();
+        Worker::new("imports", NextStep::after(ASSIGNMENT_INTERVAL), scheduler, step)
+            .counting("bytes", || metrics::COPIED_BYTES.get())
+    }
+
+    /// Returns whether this node is the first live member in an order that depends on `bucket`.
+    fn is_responsible(&self, bucket: BucketId) -> bool {
+        let coordinator = self.catalog.coordinator();
+        let (Ok(layout), local) = (coordinator.layout(), coordinator.site().node) else {
+            return false;
+        };
+        let is_up =
+            |node: &NodeId| *node == local || coordinator.peers().liveness(*node) == Liveness::Up;
+        let distance = |node: &NodeId| {
+            u128::from_be_bytes(*node.as_bytes()) ^ u128::from_be_bytes(*bucket.as_bytes())
+        };
+        layout.members().iter().map(|member| member.node).filter(is_up).min_by_key(distance)
+            == Some(local)
+    }
+}
+
+impl Scheduler {
+    async fn step(&mut self) -> Option<NextStep> {
+        let importer = self.importer.upgrade()?;
+        let registry = importer.registry();
+        let mut buckets =
+            if registry.has_subscriptions() { registry.buckets() } else { Vec::new() };
+        buckets.retain(|bucket| import_of(bucket).is_some());
+        let is_stalled = |bucket: &&Arc<BucketRecord>| {
+            importer.status(bucket).and_then(|it| it.obstacle()).is_some()
+        };
+        metrics::RUNNING.set(i64::try_from(buckets.len()).unwrap_or(i64::MAX));
+        metrics::STALLED
+            .set(i64::try_from(buckets.iter().filter(is_stalled).count()).unwrap_or(i64::MAX));
+        buckets.retain(|bucket| registry.unready().is_none() && importer.is_responsible(bucket.id));
+        let mut previous = std::mem::take(&mut self.scans);
+        for bucket in buckets {
+            let Some(import) = import_of(&bucket) else { continue };
+            let progress = importer.progress(bucket.id).as_deref().cloned().unwrap_or_default();
+            let id = (bucket.id, import.id, progress.generation);
+            let task = previous.remove(&id).unwrap_or_else(|| self.spawn(&importer, id, progress));
+            self.scans.insert(id, task);
+        }
+        drop(previous);
+        let removed = Box::pin(remove_obsolete_progress(&importer)).await;
+        Some(NextStep::after(ASSIGNMENT_INTERVAL).telling(&removed))
+    }
+
+    fn spawn(
+        &self,
+        importer: &Arc<Importer>,
+        (bucket, import, _): (BucketId, SubscriptionId, u64),
+        progress: Progress,
+    ) -> TaskHandle {
+        let now = importer.clock().monotonic();
+        let scan = Scan {
+            importer: Arc::clone(importer),
+            permits: Arc::clone(&self.permits),
+            bucket,
+            import,
+            progress,
+            last_checkpoint: now,
+            paced_until: Mutex::new(now),
+            pass_delay: PASS_DELAY_MIN,
+        };
+        importer.catalog.coordinator().site().tasks.spawn("import scan", scan.run().boxed())
+    }
+}
+
+/// Deletes the progress of buckets that have been deleted.
+async fn remove_obsolete_progress(importer: &Importer) -> Result<(), ImportError> {
+    let registry = importer.registry();
+    for name in registry.document_names(DOCUMENT_PREFIX) {
+        let bucket = name.strip_prefix(DOCUMENT_PREFIX).and_then(|id| id.parse().ok());
+        if bucket.is_some_and(|id| registry.is_deleted(id) && importer.is_responsible(id)) {
+            registry.remove_document(&name).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The scan of one import.
+struct Scan {
+    importer: Arc<Importer>,
+    permits: Arc<Semaphore>,
+    bucket: BucketId,
+    import: SubscriptionId,
+    progress: Progress,
+    last_checkpoint: Monotonic,
+    /// The time at which the bandwidth limit has paid for all copies that were started.
+    paced_until: Mutex<Monotonic>,
+    pass_delay: Duration,
+}
+
+impl Scan {
+    /// Runs until the import has ended. The scheduler cancels the scan if it moves to another node.
+    async fn run(mut self) {
+        let mut failures = 0;
+        while let Some(bucket) = self.importer.registry().bucket_by_id(self.bucket)
+            && bucket.settings.subscriptions.get(self.import).is_some()
+        {
+            let Err(error) = Box::pin(self.advance(&bucket)).await else {
+                failures = 0;
+                continue;
+            };
+            failures += 1;
+            if failures == FAILURES_REPORTED {
+                log::warn!(bucket = %bucket.name, %error, "import scan failed and will be retried");
+            }
+            let error = Some(error.to_string());
+            if failures >= FAILURES_REPORTED && self.progress.error != error {
+                let reported = std::mem::replace(&mut self.progress.error, error);
+                if self.checkpoint().await.is_err() {
+                    self.progress.error = reported;
+                }
+            }
+            self.importer.clock().sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Processes one page, or ends the import.
+    async fn advance(&mut self, bucket: &BucketRecord) -> Result<(), ImportError> {
+        if self.progress.outcome.is_some() {
+            // The checkpoint fails if the operator has given another command in the meantime.
+            self.checkpoint().await?;
+            return self.importer.unsubscribe(bucket).await;
+        }
+        let after = Bytes::from(self.progress.after.clone());
+        let query = OriginQuery { after, max: PAGE_KEYS, ..OriginQuery::default() };
+        let page = self.importer.origin_of(bucket)?.list(&query).await?;
+        let page = self.importer.catalog.compare_with_origin(bucket, page).await?;
+        let page = page.ok_or_else(|| ImportError::Conflict("the import has ended".to_owned()))?;
+        if self.progress.error.take().is_some() {
+            self.checkpoint().await?;
+        }
+        let (mut missing, mut missing_bytes, mut next) = (Vec::new(), 0_u64, page.next);
+        for (key, object, state) in page.objects {
+            let pass = &mut self.progress.current;
+            (pass.objects, pass.bytes) = (pass.objects + 1, pass.bytes.saturating_add(object.size));
+            match state {
+                ImportState::Settled => {}
+                ImportState::Missing => {
+                    missing_bytes = missing_bytes.saturating_add(object.size);
+                    missing.push((key.clone(), object.size));
+                }
+                ImportState::NewerInOrigin => {
+                    pass.newer_in_origin += 1;
+                    pass.describe(&key, "the origin has a newer object than the bucket");
+                }
+            }
+            let is_large = missing.len() >= CONCURRENT_COPIES && missing_bytes >= BATCH_BYTES;
+            if is_large || missing.len() >= BATCH_OBJECTS {
+                next = Some(key);
+                break;
+            }
+        }
+        for (key, size, result) in self.copy_all(bucket, missing).await {
+            self.count(&key, size, result);
+        }
+        let Some(next) = next else { return self.end_pass().await };
+        self.progress.after = String::from_utf8_lossy(&next).into_owned();
+        if self.importer.clock().monotonic().since(self.last_checkpoint) >= CHECKPOINT_INTERVAL {
+            self.checkpoint().await?;
+        }
+        Ok(())
+    }
+
+    async fn copy_all(
+        &self,
+        bucket: &BucketRecord,
+        missing: Vec<(Bytes, u64)>,
+    ) -> Vec<(Bytes, u64, Result<CopyOutcome, ImportError>)> {
+        let copy = |(key, size): (Bytes, u64)| {
+            async move { (key.clone(), size, self.copy(bucket, key, size).await) }.boxed()
+        };
+        let copies: Vec<_> = missing.into_iter().map(copy).collect();
+        stream::iter(copies).buffer_unordered(CONCURRENT_COPIES).collect().await
+    }
+
+    async fn copy(
+        &self,
+        bucket: &BucketRecord,
+        key: Bytes,
+        size: u64,
+    ) -> Result<CopyOutcome, ImportError> {
+        let key = Key::new(key).map_err(|error| ImportError::Invalid(error.to_string()))?;
+        if let Some(rate) = self.progress.options.bandwidth.filter(|rate| *rate > 0) {
+            let clock = self.importer.clock();
+            let cost = Box::pin(self.cost_of(bucket, (&key, size), rate)).await;
+            let start = {
+                let mut paced_until = self.paced_until.lock();
+                *paced_until = paced_until.max(clock.monotonic()) + cost;
+                *paced_until
+            };
+            clock.sleep_until(start).await;
+        }
+        let _permit = self.permits.acquire().await;
+        self.importer.copy_object(bucket, &key, Some(size)).await
+    }
+
+    /// Returns the time that an object takes at `rate` bytes per second. The scan waits for that time
+    /// before the copy, so a wrong size in the listing could delay it indefinitely.
+    async fn cost_of(
+        &self,
+        bucket: &BucketRecord,
+        (key, listed_size): (&Key, u64),
+        rate: u64,
+    ) -> Duration {
+        let cost = |size: u64| Duration::from_micros(size.saturating_mul(1_000_000) / rate);
+        if cost(listed_size) <= UNCONFIRMED_COST_MAX {
+            return cost(listed_size);
+        }
+        let head = async { self.importer.origin_of(bucket)?.head(key).await };
+        // After an error, the listed size keeps the copy within the limit.
+        cost(head.await.map_or(listed_size, |object| object.map_or(0, |object| object.size)))
+    }
+
+    fn count(&mut self, key: &[u8], size: u64, result: Result<CopyOutcome, ImportError>) {
+        let progress = &mut self.progress;
+        let reason = match result {
+            Ok(CopyOutcome::Superseded) => return,
+            Ok(CopyOutcome::Copied) => {
+                progress.current.copied += 1;
+                progress.copied_objects += 1;
+                progress.copied_bytes = progress.copied_bytes.saturating_add(size);
+                return;
+            }
+            Ok(CopyOutcome::Absent) => "the origin lists the key but has no such object".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        progress.current.failed += 1;
+        progress.current.describe(key, &reason);
+    }
+
+    async fn end_pass(&mut self) -> Result<(), ImportError> {
+        let progress = &mut self.progress;
+        let pass = std::mem::take(&mut progress.current);
+        let (has_copied, is_first) =
+            (pass.copied > 0 && pass.unresolved() == 0, progress.passes == 0);
+        (progress.passes, progress.last) = (progress.passes + 1, Some(pass));
+        progress.after.clear();
+        if progress.is_clean() && !progress.options.manual_finish {
+            progress.outcome = Some((ImportPhase::Finished, self.importer.clock().wall()));
+            return Ok(());
+        }
+        self.checkpoint().await?;
+        if !is_first && !has_copied {
+            self.importer.clock().sleep(self.pass_delay).await;
+            self.pass_delay = (self.pass_delay * 2).min(PASS_DELAY_MAX);
+        }
+        Ok(())
+    }
+
+    /// Stores the progress, unless the operator has changed the import since this scan started.
+    async fn checkpoint(&mut self) -> Result<(), ImportError> {
+        let own = &self.progress;
+        let store = |stored: &mut Progress| {
+            if stored.generation != own.generation {
+                return Err(ImportError::Conflict("the operator changed the import".to_owned()));
+            }
+            // Another node's scan may already have decided the outcome.
+            *stored = Progress { outcome: stored.outcome.or(own.outcome), ..own.clone() };
+            Ok(())
+        };
+        self.importer.change_progress(self.bucket, store).await?;
+        self.last_checkpoint = self.importer.clock().monotonic();
+        Ok(())
+    }
+}

@@ -1,0 +1,288 @@
+//! The comparison of a bucket with its exact replica.
+//!
+//! 1. Each side scans its bucket into 1,024 additive leaves. Equal leaves prove agreement.
+//! 2. Each side lists the digests in the leaves that differ, and a merge join yields the suspects.
+//! 3. Each suspect is read again on both sides. It counts as a difference only if neither side has
+//!    a pending change for it.
+//!
+//! Every request covers a bounded part of the bucket, and the comparison holds one page of each
+//! side in memory.
+
+use std::cmp::Ordering;
+use std::collections::VecDeque;
+
+use futures_util::future::try_join;
+
+use quorate_base::env::UnixMillis;
+use quorate_base::types::Key;
+use quorate_catalog::{
+    Catalog, DigestPage, DigestQuery, DigestScope, INSPECTED_VERSIONS_MAX, Leaves,
+    VersionCoordinate, VersionDigest, VersionId, VersionStatus,
+};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{Subscription, SubscriptionRules};
+
+use super::messages::{Reply, Request};
+use super::peer::{ExactError, ExactPeer};
+
+/// The options of a comparison.
+#[derive(Clone, Debug)]
+pub struct CompareOptions {
+    /// The prefix of the keys to compare.
+    pub prefix: String,
+    /// Whether versions that the peer lacks or stores differently are queued for the subscription.
+    /// A repair never deletes a version that only the peer has.
+    pub repair: bool,
+    /// The maximum number of differences to list. All differences are counted. The default is 1,000.
+    pub listed_max: usize,
+}
+
+impl Default for CompareOptions {
+    fn default() -> Self {
+        Self { prefix: String::new(), repair: false, listed_max: 1000 }
+    }
+}
+
+/// The way in which a version differs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DifferenceKind {
+    /// Only the local bucket has the version.
+    Missing,
+    /// Only the peer has the version.
+    Extra,
+    /// The ETag, the size, the date or the metadata differs.
+    Different,
+}
+
+/// A version on which the two sides disagree.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Difference {
+    /// The object key.
+    pub key: Key,
+    /// The version ID, if the bucket is versioned.
+    pub version: Option<VersionId>,
+    /// The way in which the version differs.
+    pub kind: DifferenceKind,
+}
+
+/// The result of a comparison.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Comparison {
+    /// The start of the comparison.
+    pub started: UnixMillis,
+    /// The number of local objects, versions and delete markers that were compared.
+    pub local_versions: u64,
+    /// The number of the peer's objects, versions and delete markers that were compared.
+    pub remote_versions: u64,
+    /// The number of keys that have a difference.
+    pub differing_keys: u64,
+    /// The number of versions that differ.
+    pub differing_versions: u64,
+    /// The number of versions that were ignored because a change of them is pending.
+    pub pending: u64,
+    /// The number of versions that were queued for a repair.
+    pub queued: u64,
+    /// The first differences, ordered by key and then newest first.
+    pub differences: Vec<Difference>,
+}
+
+/// Compares `bucket` with the peer that `subscription` replicates to. For bucket replication, only
+/// the versions that the rules select are compared, and their owners, ACLs and locks are ignored.
+/// The comparison takes time in proportion to the size of the bucket, and may be cancelled.
+///
+/// # Errors
+/// Returns an error if either side cannot be read.
+pub async fn compare(
+    catalog: &Catalog,
+    bucket: &BucketRecord,
+    subscription: &Subscription,
+    peer: &ExactPeer,
+    options: &CompareOptions,
+) -> Result<Comparison, ExactError> {
+    let started = catalog.coordinator().site().clock.wall();
+    peer.ticket(catalog, bucket).await?;
+    let rules = match &subscription.rules {
+        SubscriptionRules::Replication(rules) => Some(rules.clone()),
+        _ => None,
+    };
+    let scope = DigestScope { prefix: options.prefix.clone(), rules };
+    let comparer = Comparer { catalog, bucket, subscription, peer, options, scope };
+    let sums = try_join(comparer.sum(Side::Local), comparer.sum(Side::Remote));
+    let ((local, local_versions), (remote, remote_versions)) = Box::pin(sums).await?;
+    let mut tally = Tally {
+        result: Comparison {
+            started,
+            local_versions,
+            remote_versions,
+            differing_keys: 0,
+            differing_versions: 0,
+            pending: 0,
+            queued: 0,
+            differences: Vec::new(),
+        },
+        last_key: None,
+    };
+    let leaves = local.differing(&remote);
+    if !leaves.is_empty() {
+        Box::pin(comparer.join(leaves, &mut tally)).await?;
+    }
+    Ok(tally.result)
+}
+
+#[derive(Clone, Copy)]
+enum Side {
+    Local,
+    Remote,
+}
+
+/// The result under construction.
+struct Tally {
+    result: Comparison,
+    /// The key of the latest difference.
+    last_key: Option<Key>,
+}
+
+/// A position in the listing of one side.
+struct Listing {
+    side: Side,
+    /// The next request, or `None` after the last page.
+    query: Option<DigestQuery>,
+    buffered: VecDeque<VersionDigest>,
+}
+
+struct Comparer<'a> {
+    catalog: &'a Catalog,
+    bucket: &'a BucketRecord,
+    subscription: &'a Subscription,
+    peer: &'a ExactPeer,
+    options: &'a CompareOptions,
+    scope: DigestScope,
+}
+
+impl Comparer<'_> {
+    async fn page(&self, side: Side, query: &DigestQuery) -> Result<DigestPage, ExactError> {
+        if matches!(side, Side::Local) {
+            return Ok(Box::pin(self.catalog.scan_digests(self.bucket, query)).await?);
+        }
+        match self.peer.call(self.catalog, &Request::Digest(query.clone()), None).await? {
+            // A cursor that does not advance would never end the comparison.
+            Reply::Digest { leaves, count, listed, next }
+                if next.is_none() || next > query.after =>
+            {
+                let leaves =
+                    Leaves::from_bytes(&leaves).ok_or_else(ExactError::invalid_response)?;
+                Ok(DigestPage { leaves, count, listed, next })
+            }
+            _ => Err(ExactError::invalid_response()),
+        }
+    }
+
+    /// Returns the leaves of one side, and the number of its versions.
+    async fn sum(&self, side: Side) -> Result<(Leaves, u64), ExactError> {
+        let mut query = DigestQuery { scope: self.scope.clone(), after: None, leaves: Vec::new() };
+        let (mut leaves, mut count) = (Leaves::default(), 0u64);
+        loop {
+            let page = self.page(side, &query).await?;
+            leaves.merge(&page.leaves);
+            count = count.saturating_add(page.count);
+            query.after = page.next;
+            if query.after.is_none() {
+                return Ok((leaves, count));
+            }
+        }
+    }
+
+    /// Reads pages until the listing has a version or has ended.
+    async fn fill(&self, listing: &mut Listing) -> Result<(), ExactError> {
+        while listing.buffered.is_empty()
+            && let Some(query) = listing.query.take()
+        {
+            let page = self.page(listing.side, &query).await?;
+            listing.buffered = page.listed.into();
+            listing.query = page.next.map(|next| DigestQuery { after: Some(next), ..query });
+        }
+        Ok(())
+    }
+
+    /// Joins the versions in the given leaves of both sides, and checks those that differ.
+    async fn join(&self, leaves: Vec<u16>, tally: &mut Tally) -> Result<(), ExactError> {
+        let query = DigestQuery { scope: self.scope.clone(), after: None, leaves };
+        let start = |side| Listing { side, query: Some(query.clone()), buffered: VecDeque::new() };
+        let (mut local, mut remote) = (start(Side::Local), start(Side::Remote));
+        let mut suspects = Vec::new();
+        loop {
+            try_join(self.fill(&mut local), self.fill(&mut remote)).await?;
+            let order = match (local.buffered.front(), remote.buffered.front()) {
+                (None, None) => return self.confirm(suspects, tally).await,
+                (Some(_), None) => Ordering::Less,
+                (None, Some(_)) => Ordering::Greater,
+                (Some(ours), Some(theirs)) => ours.coordinate.cmp(&theirs.coordinate),
+            };
+            let ours = order.is_le().then(|| local.buffered.pop_front()).flatten();
+            let theirs = order.is_ge().then(|| remote.buffered.pop_front()).flatten();
+            if ours != theirs {
+                suspects.extend(ours.or(theirs).map(|version| version.coordinate));
+            }
+            if suspects.len() >= INSPECTED_VERSIONS_MAX {
+                self.confirm(std::mem::take(&mut suspects), tally).await?;
+            }
+        }
+    }
+
+    async fn local_statuses(
+        &self,
+        versions: &[VersionCoordinate],
+    ) -> Result<Vec<VersionStatus>, ExactError> {
+        let (bucket, ids) = (self.bucket, [self.subscription.id]);
+        Ok(Box::pin(self.catalog.version_statuses(bucket, &self.scope, versions, &ids)).await?)
+    }
+
+    /// Reads the suspects again. The local side is read before and after the peer, so that a write
+    /// that is delivered between two reads does not appear as a difference.
+    async fn confirm(
+        &self,
+        suspects: Vec<VersionCoordinate>,
+        tally: &mut Tally,
+    ) -> Result<(), ExactError> {
+        let before = self.local_statuses(&suspects).await?;
+        let request = Request::Inspect { scope: self.scope.clone(), versions: suspects.clone() };
+        let remote = match self.peer.call(self.catalog, &request, None).await? {
+            Reply::Inspected(statuses) if statuses.len() == suspects.len() => statuses,
+            _ => return Err(ExactError::invalid_response()),
+        };
+        let after = self.local_statuses(&suspects).await?;
+        let statuses = before.into_iter().zip(remote).zip(after);
+        for (suspect, ((ours, theirs), after)) in suspects.into_iter().zip(statuses) {
+            let kind = match (ours.digest, theirs.digest) {
+                (left, right) if left == right => continue,
+                _ if ours.is_pending || theirs.is_pending || ours != after => {
+                    tally.result.pending += 1;
+                    continue;
+                }
+                (_, None) => DifferenceKind::Missing,
+                (None, _) => DifferenceKind::Extra,
+                _ => DifferenceKind::Different,
+            };
+            let version = self.bucket.is_versioned().then(|| suspect.id());
+            self.record(Difference { key: suspect.key, version, kind }, tally).await?;
+        }
+        Ok(())
+    }
+
+    async fn record(&self, difference: Difference, tally: &mut Tally) -> Result<(), ExactError> {
+        let (key, result) = (&difference.key, &mut tally.result);
+        if self.options.repair && difference.kind != DifferenceKind::Extra {
+            let (id, versions) = (self.subscription.id, [difference.version]);
+            Box::pin(self.catalog.queue_existing(self.bucket, key, id, &versions)).await?;
+            result.queued += 1;
+        }
+        result.differing_versions += 1;
+        if tally.last_key.replace(key.clone()).as_ref() != Some(key) {
+            result.differing_keys += 1;
+        }
+        if result.differences.len() < self.options.listed_max {
+            result.differences.push(difference);
+        }
+        Ok(())
+    }
+}

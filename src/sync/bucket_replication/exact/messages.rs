@@ -1,0 +1,105 @@
+//! The messages of the exact replication protocol. They are MessagePack maps with named fields, so
+//! a new field needs only a default value.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use quorate_base::causality::HybridTime;
+use quorate_base::types::{Key, UploadId};
+use quorate_catalog::{
+    DigestPage, DigestQuery, DigestScope, ReplicaChange, ReplicaOutcome, StagedReplica,
+    VersionCoordinate, VersionDigest, VersionStatus,
+};
+
+use super::frame::RequestKind;
+
+/// The location of the data that belongs to a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum DataLocation {
+    /// The data was not sent. The receiver reports whether it needs the data.
+    Withheld,
+    /// The data follows the message.
+    Attached,
+    /// The data was sent in chunks to this upload.
+    Staged(UploadId),
+}
+
+/// A request from the sender.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Request {
+    /// Requests only the [`Response`] envelope.
+    Hello,
+    /// Applies a change.
+    Apply { change: Box<ReplicaChange>, ticket: HybridTime, data: DataLocation },
+    /// Starts or resumes the transfer of a large object in chunks of this size.
+    Stage { change: Box<ReplicaChange>, chunk_bytes: u64 },
+    /// Stores the data that follows the message as a chunk. Chunks are numbered from 1.
+    Chunk { key: Key, upload: UploadId, number: u16, length: u64 },
+    /// Discards the chunks of an object that no longer needs to be sent.
+    Discard { key: Key, upload: UploadId },
+    /// Scans a bounded part of the bucket.
+    Digest(DigestQuery),
+    /// Reads the current state of single versions.
+    Inspect { scope: DigestScope, versions: Vec<VersionCoordinate> },
+}
+
+impl Request {
+    /// Returns the kind of the request, which determines the permission that it needs.
+    pub(super) fn kind(&self) -> RequestKind {
+        match self {
+            Self::Hello => RequestKind::Hello,
+            Self::Apply { change, .. } if change.is_deletion() => RequestKind::Delete,
+            Self::Apply { .. } | Self::Stage { .. } | Self::Chunk { .. } | Self::Discard { .. } => {
+                RequestKind::Object
+            }
+            Self::Digest(_) | Self::Inspect { .. } => RequestKind::Compare,
+        }
+    }
+
+    /// Returns the key that the request changes, if any.
+    pub(super) fn key(&self) -> Option<&Key> {
+        match self {
+            Self::Apply { change, .. } | Self::Stage { change, .. } => Some(&change.key),
+            Self::Chunk { key, .. } | Self::Discard { key, .. } => Some(key),
+            Self::Hello | Self::Digest(_) | Self::Inspect { .. } => None,
+        }
+    }
+}
+
+/// The result of a request.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Reply {
+    /// The request succeeded and has no result.
+    Done,
+    /// The result of [`Request::Apply`].
+    Applied(ReplicaOutcome),
+    /// The result of [`Request::Stage`].
+    Staged(StagedReplica),
+    /// The result of [`Request::Digest`].
+    Digest {
+        leaves: Bytes,
+        count: u64,
+        listed: Vec<VersionDigest>,
+        next: Option<VersionCoordinate>,
+    },
+    /// The result of [`Request::Inspect`], in the order of the request.
+    Inspected(Vec<VersionStatus>),
+    /// The request failed. It is permanent if no operator action can make a retry succeed.
+    Failed { reason: String, is_permanent: bool },
+}
+
+impl From<DigestPage> for Reply {
+    fn from(DigestPage { leaves, count, listed, next }: DigestPage) -> Self {
+        Self::Digest { leaves: leaves.to_bytes(), count, listed, next }
+    }
+}
+
+/// The envelope of every reply.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Response {
+    /// The time on the receiver's clock.
+    pub(super) ticket: HybridTime,
+    /// Whether the receiving bucket is versioned.
+    pub(super) is_versioned: bool,
+    pub(super) reply: Reply,
+}

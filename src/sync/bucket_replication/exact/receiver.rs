@@ -1,0 +1,134 @@
+//! The receiver, which decodes a request, applies it to the catalog and encodes the response. It
+//! does not depend on HTTP, so the S3 frontend, the site listener and the simulation all use it.
+
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use http::StatusCode;
+use prometheus::IntCounterVec;
+
+use quorate_base::env::metrics;
+use quorate_catalog::{
+    BodySource, ByteStream, Catalog, CatalogError, ReplicaData, ReplicaError, ReplicaOutcome,
+    ReplicaSender,
+};
+use quorate_registry::BucketRecord;
+
+use super::frame::{FrameReader, RequestToken, encode_response};
+use super::messages::{DataLocation, Reply, Request, Response};
+use super::sender::EAGER_BYTES_MAX;
+
+static RECEIVED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_replication_received_total",
+        "Changes that other Quorate clusters replicated to this node. The result is `applied`, \
+         `ignored` for a duplicate or an outdated change, `conflict` for a change of an earlier \
+         term, or `failed`.",
+        &["result"],
+    )
+});
+
+/// An encoded response. The sender needs only the body.
+#[derive(Clone, Debug)]
+pub struct ExactResponse {
+    /// The HTTP status that describes the result in logs and metrics.
+    pub status: StatusCode,
+    /// The body.
+    pub body: Bytes,
+}
+
+/// Handles one request from an authenticated sender. The caller must have checked that the sender
+/// may make requests of the token's kind in `bucket`. A failure is reported in the response.
+pub async fn receive(
+    catalog: &Catalog,
+    bucket: &BucketRecord,
+    sender: &ReplicaSender,
+    token: RequestToken,
+    body: ByteStream,
+) -> ExactResponse {
+    let mut body = FrameReader::new(body);
+    let (status, reply) = match Box::pin(handle(catalog, bucket, sender, token, &mut body)).await {
+        Ok(reply) => (StatusCode::OK, reply),
+        Err(error) => {
+            body.discard(2 * EAGER_BYTES_MAX).await;
+            let (status, is_permanent) = classify(&error);
+            (status, Reply::Failed { reason: error.to_string(), is_permanent })
+        }
+    };
+    let result = match reply {
+        Reply::Applied(ReplicaOutcome::Applied) => Some("applied"),
+        Reply::Applied(ReplicaOutcome::Ignored) => Some("ignored"),
+        Reply::Applied(ReplicaOutcome::Conflict) => Some("conflict"),
+        Reply::Failed { .. } if token.kind.is_write() => Some("failed"),
+        _ => None,
+    };
+    result.iter().for_each(|result| RECEIVED.with_label_values(&[*result]).inc());
+    let ticket = catalog.coordinator().site().now();
+    match encode_response(&Response { ticket, is_versioned: bucket.is_versioned(), reply }) {
+        Ok(body) => ExactResponse { status, body },
+        Err(_) => ExactResponse { status: StatusCode::INTERNAL_SERVER_ERROR, body: Bytes::new() },
+    }
+}
+
+/// Returns the status of a failure, and whether the failure is permanent.
+const fn classify(error: &ReplicaError) -> (StatusCode, bool) {
+    match error {
+        ReplicaError::Invalid(_) => (StatusCode::BAD_REQUEST, true),
+        ReplicaError::Catalog(CatalogError::Locked) => (StatusCode::FORBIDDEN, true),
+        ReplicaError::Denied(_) | ReplicaError::Catalog(CatalogError::QuotaExceeded { .. }) => {
+            (StatusCode::FORBIDDEN, false)
+        }
+        ReplicaError::Unready(_) => (StatusCode::CONFLICT, false),
+        ReplicaError::Catalog(CatalogError::Body(_) | CatalogError::NoSuchUpload) => {
+            (StatusCode::BAD_REQUEST, false)
+        }
+        ReplicaError::Catalog(_) => (StatusCode::SERVICE_UNAVAILABLE, false),
+    }
+}
+
+async fn handle(
+    catalog: &Catalog,
+    bucket: &BucketRecord,
+    sender: &ReplicaSender,
+    token: RequestToken,
+    body: &mut FrameReader,
+) -> Result<Reply, ReplicaError> {
+    let request = body.read_message(token).await.map_err(CatalogError::from)?;
+    match &request {
+        Request::Apply { change, data: DataLocation::Attached, .. } => {
+            body.expect_data(change.data_length());
+        }
+        Request::Chunk { length, .. } => body.expect_data(*length),
+        _ => {
+            body.next().await.map_err(CatalogError::from)?;
+            body.verify().map_err(CatalogError::from)?;
+        }
+    }
+    let receiver = catalog.replica_receiver(bucket, sender)?;
+    Ok(match request {
+        Request::Hello => Reply::Done,
+        Request::Apply { change, ticket, data } => {
+            let data = match data {
+                DataLocation::Withheld => ReplicaData::Withheld,
+                DataLocation::Attached => ReplicaData::Attached(body),
+                DataLocation::Staged(upload) => ReplicaData::Staged(upload),
+            };
+            Reply::Applied(Box::pin(receiver.apply_change(*change, ticket, data)).await?)
+        }
+        Request::Stage { change, chunk_bytes } => {
+            Reply::Staged(Box::pin(receiver.stage(*change, chunk_bytes)).await?)
+        }
+        Request::Chunk { key, upload, number, .. } => {
+            Box::pin(receiver.put_chunk(&key, (upload, number), body)).await?;
+            Reply::Done
+        }
+        Request::Discard { key, upload } => {
+            Box::pin(receiver.discard_staged(&key, upload)).await?;
+            Reply::Done
+        }
+        Request::Digest(query) => Box::pin(receiver.serve_digests(&query)).await?.into(),
+        Request::Inspect { scope, versions } => {
+            Reply::Inspected(Box::pin(receiver.serve_statuses(&scope, &versions)).await?)
+        }
+    })
+}

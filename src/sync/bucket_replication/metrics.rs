@@ -1,0 +1,30 @@
+//! The metrics of bucket replication. The dispatcher records backlog, lag and delivery results.
+
+use std::sync::LazyLock;
+
+use prometheus::{IntCounter, IntCounterVec};
+
+use quorate_base::env::metrics;
+
+pub(super) static BACKFILL_QUEUED: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_replication_backfill_queued_total",
+        "Existing object versions that backfills and resyncs have queued for a target or site.",
+    )
+});
+
+pub(super) static PLAIN_BYTES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_replication_plain_bytes_total",
+        "Object data that a target has accepted through plain S3 requests, in bytes.",
+        &["target"],
+    )
+});
+
+pub(super) static DIFFERENCES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_replication_differences_total",
+        "Objects or versions that verifications found to be missing, extra or different at a target.",
+        &["target"],
+    )
+});

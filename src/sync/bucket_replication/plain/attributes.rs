@@ -1,0 +1,126 @@
+//! Replication of the attributes that can change without a new object: tags, retention and legal
+//! hold.
+//!
+//! Locks are sent only if the destination bucket has Object Lock. A retention period at the
+//! destination is extended but never shortened.
+
+use http::{HeaderMap, Method};
+
+use quorate_catalog::{LegalHold, ObjectRecord};
+use quorate_network::client::s3::{RemoteHead, S3Request};
+use quorate_network::signature::dates;
+use quorate_registry::{Retention, RetentionMode};
+
+use super::headers::set;
+use super::{PlainDelivery, PlainError};
+
+const MODE: &str = "x-amz-object-lock-mode";
+const UNTIL: &str = "x-amz-object-lock-retain-until-date";
+const HOLD: &str = "x-amz-object-lock-legal-hold";
+
+const fn mode_name(mode: RetentionMode) -> &'static str {
+    match mode {
+        RetentionMode::Governance => "GOVERNANCE",
+        RetentionMode::Compliance => "COMPLIANCE",
+    }
+}
+
+impl PlainDelivery<'_> {
+    /// Returns the headers that lock a new replica of `record`.
+    pub(super) async fn lock_headers(
+        &self,
+        record: &ObjectRecord,
+    ) -> Result<HeaderMap, PlainError> {
+        let mut headers = HeaderMap::new();
+        if let Some(retention) = self.active_retention(record) {
+            set(&mut headers, MODE, mode_name(retention.mode));
+            set(&mut headers, UNTIL, &dates::iso(retention.until));
+        }
+        if record.lock.hold == Some(LegalHold::On) {
+            set(&mut headers, HOLD, "ON");
+        }
+        if !headers.is_empty() && !self.supports_locks().await? {
+            headers.clear();
+        }
+        Ok(headers)
+    }
+
+    /// Updates the tags and locks of the replica `head`, whose version ID is `version`.
+    pub(super) async fn send_attributes(
+        &self,
+        record: &ObjectRecord,
+        head: &RemoteHead,
+        version: Option<&str>,
+    ) -> Result<(), PlainError> {
+        let (key, kind) = (record.key.as_str(), self.request.change.summary.kind);
+        let tags: Vec<(String, String)> =
+            record.settings.tags.iter().map(|(name, value)| (name.into(), value.into())).collect();
+        let has_tags = !tags.is_empty() || head.header("x-amz-tagging-count").is_some();
+        if has_tags || kind.is_metadata_change() {
+            // Writing unchanged tags would make a destination that replicates back send them again.
+            let stored = match self.client.get_tags(key, version).await {
+                Err(error) if error.status() == Some(501) && tags.is_empty() => Vec::new(),
+                stored => stored?,
+            };
+            if stored.len() != tags.len() || !tags.iter().all(|tag| stored.contains(tag)) {
+                self.client.put_tags(key, version, &tags).await?;
+            }
+        }
+        let changes = self.lock_changes(record, head);
+        if changes.is_empty() || !self.supports_locks().await? {
+            return Ok(());
+        }
+        for (resource, document) in changes {
+            let request = S3Request::new(Method::PUT, key).query(resource, "");
+            self.client
+                .execute(request.optional_query("versionId", version).bytes(document))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the subresources and documents that give `head` the locks of `record`.
+    fn lock_changes(
+        &self,
+        record: &ObjectRecord,
+        head: &RemoteHead,
+    ) -> Vec<(&'static str, String)> {
+        let mut changes = Vec::new();
+        if let Some(Retention { mode, until }) = self.active_retention(record) {
+            let theirs = head.header(UNTIL).and_then(dates::parse_iso).unwrap_or_default();
+            let ours = dates::seconds(until);
+            let is_compliance = head.header(MODE) == Some("COMPLIANCE");
+            let is_stricter = mode == RetentionMode::Compliance && !is_compliance;
+            if ours > theirs || (ours == theirs && is_stricter) {
+                let mode = if is_compliance { "COMPLIANCE" } else { mode_name(mode) };
+                let document = format!(
+                    "<Retention><Mode>{mode}</Mode><RetainUntilDate>{}</RetainUntilDate></Retention>",
+                    dates::iso(until)
+                );
+                changes.push(("retention", document));
+            }
+        }
+        let status = record.lock.hold.map(|hold| if hold == LegalHold::On { "ON" } else { "OFF" });
+        if let Some(status) = status.filter(|it| head.header(HOLD).unwrap_or("OFF") != *it) {
+            changes
+                .push(("legal-hold", format!("<LegalHold><Status>{status}</Status></LegalHold>")));
+        }
+        changes
+    }
+
+    /// Returns the retention of `record` unless it has ended. S3 rejects a date in the past.
+    fn active_retention(&self, record: &ObjectRecord) -> Option<Retention> {
+        let now = self.catalog.coordinator().site().clock.wall();
+        record.lock.retention.filter(|retention| retention.until > now)
+    }
+
+    async fn supports_locks(&self) -> Result<bool, PlainError> {
+        let request = S3Request::bucket(Method::GET).query("object-lock", "");
+        match self.client.document(request, "ObjectLockConfiguration").await {
+            Ok((_, document)) => Ok(document.text_of("ObjectLockEnabled") == Some("Enabled")),
+            Err(error) if error.code() == "NoSuchBucket" => Err(error.into()),
+            Err(error) if matches!(error.status(), Some(404 | 405 | 501)) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! Comparison of a bucket's current objects with a plain S3 destination.
+//!
+//! The comparison merges both listings and holds one page of each. A key whose size or ETag differs
+//! is only a suspect: it is read again on both sides, so that neither a concurrent write nor a
+//! destination that computes other ETags causes a false report.
+
+use std::cmp::Ordering;
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::try_join_all;
+
+use crate::bucket_replication::backfill::common_prefix;
+use crate::bucket_replication::reports::{ReplicaComparison, ReplicaDifference, ReplicaMismatch};
+use quorate_base::types::Key;
+use quorate_catalog::{Catalog, ListEntry, ListObjects, ObjectRecord};
+use quorate_network::client::s3::{ListQuery, RemoteError, RemoteObject, S3Client};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{ReplicationRule, Subscription, Tags};
+
+use super::headers::{digest, is_replica_of};
+use super::{PlainError, Remote, existing};
+
+/// The number of objects in one page of the local listing.
+const PAGE_OBJECTS: usize = 1000;
+
+/// The number of suspects that are read again concurrently.
+const CONCURRENT_SUSPECTS: usize = 16;
+
+/// The number of consecutive empty pages after which the destination is considered faulty.
+const EMPTY_PAGES_MAX: usize = 10_000;
+
+/// The result of reading a suspect again.
+enum Finding {
+    Equal,
+    Pending,
+    Retained,
+    Differs(ReplicaMismatch),
+}
+
+#[derive(Default)]
+struct LocalListing {
+    objects: VecDeque<ObjectRecord>,
+    after: Bytes,
+    has_ended: bool,
+}
+
+#[derive(Default)]
+struct RemoteListing {
+    objects: VecDeque<RemoteObject>,
+    continuation: Option<String>,
+    last_key: String,
+    has_ended: bool,
+}
+
+struct Comparer<'a> {
+    catalog: &'a Catalog,
+    client: &'a S3Client,
+    bucket: &'a BucketRecord,
+    subscription: &'a Subscription,
+}
+
+/// Compares both sides, and adds the findings to `result`. If `result` requests a repair, the
+/// objects that the destination lacks or stores differently are queued.
+pub(in crate::bucket_replication) async fn compare(
+    catalog: &Catalog,
+    client: &S3Client,
+    (bucket, subscription): (&BucketRecord, &Subscription),
+    result: &mut ReplicaComparison,
+) -> Result<(), PlainError> {
+    let comparer = Comparer { catalog, client, bucket, subscription };
+    let (mut local, mut remote) = (LocalListing::default(), RemoteListing::default());
+    let mut suspects = Vec::new();
+    loop {
+        comparer.fill_local(&mut local).await?;
+        comparer.fill_remote(&mut remote).await?;
+        let order = match (local.objects.front(), remote.objects.front()) {
+            (None, None) => return comparer.confirm(&suspects, result).await,
+            (Some(_), None) => Ordering::Less,
+            (None, Some(_)) => Ordering::Greater,
+            (Some(ours), Some(theirs)) => ours.key.as_str().cmp(&theirs.key),
+        };
+        let ours = if order.is_le() { local.objects.pop_front() } else { None };
+        let theirs = if order.is_ge() { remote.objects.pop_front() } else { None };
+        match (ours, theirs) {
+            (Some(ours), theirs) if comparer.rule(&ours.key, &ours.settings.tags).is_some() => {
+                result.source_objects += 1;
+                result.destination_objects += u64::from(theirs.is_some());
+                if theirs.is_none_or(|it| it.size != ours.size || it.etag != ours.etag) {
+                    suspects.push(ours.key);
+                }
+            }
+            (None, Some(theirs)) => {
+                let key = Key::new(theirs.key).ok();
+                let key = key.filter(|key| comparer.rule(key, &Tags::default()).is_some());
+                result.destination_objects += u64::from(key.is_some());
+                suspects.extend(key);
+            }
+            _ => {}
+        }
+        if suspects.len() >= CONCURRENT_SUSPECTS {
+            comparer.confirm(&std::mem::take(&mut suspects), result).await?;
+        }
+    }
+}
+
+impl Comparer<'_> {
+    fn rule(&self, key: &Key, tags: &Tags) -> Option<&ReplicationRule> {
+        ReplicationRule::applicable(self.subscription.replication_rules(), key.as_str(), tags)
+    }
+
+    async fn fill_local(&self, listing: &mut LocalListing) -> Result<(), PlainError> {
+        while listing.objects.is_empty() && !listing.has_ended {
+            let prefix = Bytes::copy_from_slice(common_prefix(self.subscription).as_bytes());
+            let after = listing.after.clone();
+            let request = ListObjects { prefix, delimiter: None, after, max: PAGE_OBJECTS };
+            let page = self.catalog.list_objects(self.bucket, &request).boxed().await?;
+            listing.objects.extend(page.entries.into_iter().filter_map(|entry| match entry {
+                ListEntry::Object(record) => Some(record),
+                ListEntry::CommonPrefix(_) => None,
+            }));
+            listing.has_ended = page.next.is_none();
+            listing.after = page.next.unwrap_or_default();
+        }
+        Ok(())
+    }
+
+    async fn fill_remote(&self, listing: &mut RemoteListing) -> Result<(), RemoteError> {
+        for _ in 0..EMPTY_PAGES_MAX {
+            if !listing.objects.is_empty() || listing.has_ended {
+                return Ok(());
+            }
+            let prefix = common_prefix(self.subscription);
+            let continuation = listing.continuation.as_deref();
+            let query = ListQuery { prefix, continuation, ..ListQuery::default() };
+            let page = self.client.list_objects(query).boxed().await?;
+            for object in &page.objects {
+                if object.key <= listing.last_key {
+                    return Err(RemoteError::Malformed("the listing is not sorted".to_owned()));
+                }
+                listing.last_key.clone_from(&object.key);
+            }
+            listing.objects = page.objects.into();
+            listing.has_ended = page.next.is_none();
+            listing.continuation = page.next;
+        }
+        Err(RemoteError::Malformed("the listing does not end".to_owned()))
+    }
+
+    async fn confirm(
+        &self,
+        keys: &[Key],
+        result: &mut ReplicaComparison,
+    ) -> Result<(), PlainError> {
+        let mut reads = Vec::new();
+        for key in keys {
+            reads.push(self.examine(key).boxed());
+        }
+        let (findings, mut repairs) = (try_join_all(reads).await?, Vec::new());
+        for (key, finding) in keys.iter().zip(findings) {
+            match finding {
+                Finding::Equal => {}
+                Finding::Pending => result.pending += 1,
+                Finding::Retained => result.retained += 1,
+                Finding::Differs(kind) => {
+                    if result.repair && kind != ReplicaMismatch::Extra {
+                        let (bucket, id) = (self.bucket, self.subscription.id);
+                        repairs.push(self.catalog.queue_existing(bucket, key, id, &[None]).boxed());
+                    }
+                    let key = key.as_str().to_owned();
+                    result.add(ReplicaDifference { key, version_id: None, kind });
+                }
+            }
+        }
+        result.queued += try_join_all(repairs).await?.len() as u64;
+        Ok(())
+    }
+
+    async fn examine(&self, key: &Key) -> Result<Finding, PlainError> {
+        if self.is_pending(key).await? {
+            return Ok(Finding::Pending);
+        }
+        let ours = self.current(key).await?;
+        let remote = Remote::read(self.client, key.as_str()).await?;
+        let kind = match (&ours, remote.head()) {
+            (None, None) => return Ok(Finding::Equal),
+            (Some(ours), Some(theirs)) if is_replica_of(theirs, ours) => return Ok(Finding::Equal),
+            (Some(_), Some(_)) => ReplicaMismatch::Different,
+            (Some(_), None) => ReplicaMismatch::Missing,
+            (None, Some(_)) => match self.rule(key, &Tags::default()) {
+                Some(rule) if rule.delete_markers => ReplicaMismatch::Extra,
+                _ => return Ok(Finding::Retained),
+            },
+        };
+        let has_changed =
+            self.current(key).await?.as_ref().map(digest) != ours.as_ref().map(digest);
+        Ok(if has_changed { Finding::Pending } else { Finding::Differs(kind) })
+    }
+
+    async fn is_pending(&self, key: &Key) -> Result<bool, PlainError> {
+        Ok(self.catalog.has_later_change(self.bucket, key, self.subscription.id, 0).boxed().await?)
+    }
+
+    async fn current(&self, key: &Key) -> Result<Option<ObjectRecord>, PlainError> {
+        let found = self.catalog.head_object(self.bucket, key, None).boxed().await;
+        Ok(existing(found)?.map(|(record, _)| record))
+    }
+}

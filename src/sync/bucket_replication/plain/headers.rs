@@ -1,0 +1,121 @@
+//! The headers of a replica, including the user metadata that records its origin.
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use ring::digest::{Context, SHA256};
+
+use quorate_catalog::{ObjectRecord, VersionId};
+use quorate_network::client::encode_component;
+use quorate_network::client::s3::RemoteHead;
+use quorate_registry::settings::ReplicationRule;
+
+const METADATA_PREFIX: &str = "x-amz-meta-";
+const ORIGIN_PREFIX: &str = "x-amz-meta-quorate-source-";
+const VERSION: &str = "x-amz-meta-quorate-source-version";
+const SEQUENCER: &str = "x-amz-meta-quorate-source-sequencer";
+const DIGEST: &str = "x-amz-meta-quorate-source-digest";
+
+/// S3's limit on the user metadata of an object, in bytes.
+const METADATA_BYTES_MAX: usize = 2048;
+
+/// The source version and the change from which a replica was made.
+pub(super) struct Origin<'a> {
+    pub(super) version: &'a str,
+    pub(super) sequencer: u64,
+}
+
+impl<'a> Origin<'a> {
+    /// Returns the origin that `head` records, if any.
+    pub(super) fn of(head: &'a RemoteHead) -> Option<Self> {
+        let sequencer = u64::from_str_radix(head.header(SEQUENCER)?, 16).ok()?;
+        Some(Self { version: head.header(VERSION)?, sequencer })
+    }
+}
+
+fn version_of(record: &ObjectRecord) -> String {
+    record.version.unwrap_or(VersionId::Null).to_string()
+}
+
+/// Returns a value that identifies one write of an object. Tags and locks do not affect it.
+pub(super) fn digest(record: &ObjectRecord) -> String {
+    let mut context = Context::new(&SHA256);
+    let (version, modified) = (version_of(record), record.modified.0.to_string());
+    let headers = record.headers.iter().flat_map(|(name, value)| [name, value]);
+    for field in [&version, &modified, &record.etag].into_iter().chain(headers) {
+        context.update(field.as_bytes());
+        context.update(b"\n");
+    }
+    hex::encode(&context.finish().as_ref()[..12])
+}
+
+/// Returns the headers that the writer of `record` supplied, as the bytes that it sent.
+fn stored(record: &ObjectRecord) -> HeaderMap {
+    let header = |(name, value): &(String, String)| {
+        let latin1: Option<Vec<u8>> = value.chars().map(|it| u8::try_from(it).ok()).collect();
+        let value = HeaderValue::from_bytes(latin1.as_deref().unwrap_or(value.as_bytes()));
+        Some((HeaderName::try_from(name).ok()?, value.ok()?))
+    };
+    let own = record.headers.iter().filter(|(name, _)| !name.starts_with(ORIGIN_PREFIX));
+    own.filter_map(header).collect()
+}
+
+/// Returns whether the remote object has the data and the headers of `record`.
+pub(super) fn is_replica_of(head: &RemoteHead, record: &ObjectRecord) -> bool {
+    let is_user_metadata = |name: &&HeaderName| {
+        name.as_str().starts_with(METADATA_PREFIX) && !name.as_str().starts_with(ORIGIN_PREFIX)
+    };
+    let has_same_content = || {
+        let own = stored(record);
+        head.etag == record.etag
+            && own.iter().all(|(name, value)| head.headers.get(name) == Some(value))
+            && head.headers.keys().filter(is_user_metadata).all(|name| own.contains_key(name))
+    };
+    // A local object that is itself a replica must not bounce back to its origin.
+    let is_replica = record.headers.iter().any(|(name, _)| name == DIGEST);
+    head.size == record.size
+        && match head.header(DIGEST) {
+            Some(theirs) => theirs == digest(record) || (is_replica && has_same_content()),
+            None => has_same_content(),
+        }
+}
+
+/// Sets a header, unless `value` is not valid in HTTP.
+pub(super) fn set(headers: &mut HeaderMap, name: &'static str, value: &str) {
+    if let Ok(value) = HeaderValue::from_str(value) {
+        headers.insert(name, value);
+    }
+}
+
+/// Returns the headers that create a replica of `record`, except for its locks.
+pub(super) fn of_object(
+    record: &ObjectRecord,
+    rule: &ReplicationRule,
+    sequencer: u64,
+) -> HeaderMap {
+    let mut headers = stored(record);
+    set(&mut headers, VERSION, &version_of(record));
+    set(&mut headers, SEQUENCER, &format!("{sequencer:016X}"));
+    set(&mut headers, DIGEST, &digest(record));
+    // Some endpoints count the prefix of each name. The user's own metadata has priority.
+    let metadata = headers.iter().filter(|(name, _)| name.as_str().starts_with(METADATA_PREFIX));
+    let bytes: usize = metadata.map(|(name, value)| name.as_str().len() + value.len()).sum();
+    if bytes > METADATA_BYTES_MAX {
+        headers = stored(record);
+    }
+    let tag = |(name, value)| format!("{}={}", encode_component(name), encode_component(value));
+    let tags: Vec<String> = record.settings.tags.iter().map(tag).collect();
+    if !tags.is_empty() {
+        set(&mut headers, "x-amz-tagging", &tags.join("&"));
+    }
+    if let Some(class) = rule.storage_class {
+        set(&mut headers, "x-amz-storage-class", class.name());
+    }
+    match (&record.encryption, &rule.kms_key) {
+        (None, _) => {}
+        (Some(_), None) => set(&mut headers, "x-amz-server-side-encryption", "AES256"),
+        (Some(_), Some(key)) => {
+            set(&mut headers, "x-amz-server-side-encryption", "aws:kms");
+            set(&mut headers, "x-amz-server-side-encryption-aws-kms-key-id", key);
+        }
+    }
+    headers
+}

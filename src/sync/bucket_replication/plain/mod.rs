@@ -1,0 +1,377 @@
+//! Replication with plain S3 requests, for destinations that do not accept exact replicas.
+//!
+//! The destination assigns its own version IDs and dates, so each replica records its origin in
+//! user metadata. A delivery reads both sides and sends only what the destination lacks.
+//!
+//! # Invariants
+//! 1. The last pending delivery of a key makes the destination's current object equal to the
+//!    source's. An object that no rule selects is left alone.
+//! 2. A repeated delivery adds no version at the destination.
+//! 3. An upload is conditional on the object that the delivery saw, if the destination supports
+//!    conditional writes. A delayed duplicate therefore cannot replace a newer object.
+//!
+//! # Failure cases
+//! - *The destination ignores conditions, and a delayed duplicate arrives.* Its sender reads the
+//!   source again and restores the current object. If the sender has failed, a verification finds
+//!   the difference.
+//! - *The version no longer exists at the source.* Only the current state of the key is sent.
+
+mod attributes;
+mod comparison;
+mod headers;
+mod upload;
+
+#[cfg(test)]
+mod tests;
+
+use futures_util::FutureExt as _;
+use http::HeaderMap;
+
+use quorate_catalog::{
+    Catalog, CatalogError, DeliveryError, DeliveryRequest, MasterKeyRef, ObjectReader,
+    ObjectRecord, VersionId,
+};
+use quorate_network::client::TransportError;
+use quorate_network::client::s3::{RemoteError, RemoteHead, S3Client};
+use quorate_registry::settings::{EventKind, ReplicationRule, Tags};
+
+use super::replicator::{UNREADABLE, is_readable_by_owner};
+
+pub(super) use comparison::compare;
+pub(super) use upload::OpenUploads;
+
+use headers::Origin;
+
+/// The number of times that a delivery starts again because one side changed in the meantime.
+const ROUNDS_MAX: usize = 4;
+
+/// The maximum number of remote versions of one key that a delivery examines.
+const VERSIONS_MAX: usize = 10_000;
+
+/// The reason that a step of a delivery failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PlainError {
+    #[error("cannot read the source: {0}")]
+    Source(#[from] CatalogError),
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    /// The object cannot be replicated to this destination.
+    #[error("{0}")]
+    Unreplicable(&'static str),
+    /// One side changed during the delivery.
+    #[error("the object kept changing while it was being sent")]
+    Changed,
+}
+
+impl PlainError {
+    fn is_permanent(&self) -> bool {
+        match self {
+            Self::Remote(error) => !error.is_retryable(),
+            Self::Unreplicable(_) => true,
+            Self::Source(_) | Self::Changed => false,
+        }
+    }
+}
+
+impl From<PlainError> for DeliveryError {
+    fn from(error: PlainError) -> Self {
+        match error.is_permanent() {
+            true => Self::Permanent(error.to_string()),
+            false => Self::Retry(error.to_string()),
+        }
+    }
+}
+
+/// Converts the errors for a missing object or a delete marker into `None`.
+pub(super) fn existing<T>(found: Result<T, CatalogError>) -> Result<Option<T>, CatalogError> {
+    match found {
+        Ok(found) => Ok(Some(found)),
+        Err(
+            CatalogError::NoSuchKey
+            | CatalogError::NoSuchVersion
+            | CatalogError::DeleteMarker { .. },
+        ) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// The destination's current object under a key.
+enum Remote {
+    Present(Box<RemoteHead>),
+    Absent,
+    /// The destination rejected the HEAD as invalid, without saying why. Only a write reveals
+    /// whether the key or the request is at fault.
+    Unknown,
+}
+
+impl Remote {
+    async fn read(client: &S3Client, key: &str) -> Result<Self, RemoteError> {
+        match client.head_object(key, None).await {
+            Ok(found) => Ok(found.map_or(Self::Absent, |head| Self::Present(Box::new(head)))),
+            Err(error) if error.status() == Some(400) => Ok(Self::Unknown),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn head(&self) -> Option<&RemoteHead> {
+        match self {
+            Self::Present(head) => Some(head),
+            Self::Absent | Self::Unknown => None,
+        }
+    }
+
+    /// Returns the header that makes a write conditional on this state.
+    fn condition(&self) -> HeaderMap {
+        let mut condition = HeaderMap::new();
+        match self {
+            Self::Present(head) => {
+                condition.extend(
+                    head.headers.get("etag").map(|it| (http::header::IF_MATCH, it.clone())),
+                );
+            }
+            Self::Absent => {
+                condition.insert(http::header::IF_NONE_MATCH, http::HeaderValue::from_static("*"));
+            }
+            Self::Unknown => {}
+        }
+        condition
+    }
+}
+
+/// The delivery of one change.
+pub(super) struct PlainDelivery<'a> {
+    pub(super) catalog: &'a Catalog,
+    pub(super) client: &'a S3Client,
+    pub(super) uploads: &'a OpenUploads,
+    pub(super) request: DeliveryRequest<'a>,
+}
+
+impl PlainDelivery<'_> {
+    /// Applies the change at the destination.
+    pub(super) async fn run(&self) -> Result<(), PlainError> {
+        let mut result = Err(PlainError::Changed);
+        for _ in 0..ROUNDS_MAX {
+            result = self.round().boxed().await;
+            if !matches!(result, Err(PlainError::Changed)) {
+                break;
+            }
+        }
+        if result.as_ref().err().is_none_or(PlainError::is_permanent) {
+            self.abort_open_upload().boxed().await;
+        }
+        result
+    }
+
+    async fn round(&self) -> Result<(), PlainError> {
+        let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
+        let version = change.summary.version;
+        let current = self.open(None).await?;
+        let is_current = |it: &ObjectReader| it.head.version == version;
+        let Some(version) = version.filter(|_| !current.as_ref().is_some_and(is_current)) else {
+            return self.send_current(current).boxed().await;
+        };
+        let history = self.send_history(version).boxed().await;
+        if history.as_ref().is_err_and(|error| !error.is_permanent()) {
+            return history;
+        }
+        // The row of a version is delivered after the object record, so nothing follows it.
+        let is_ordered = self.request.version_row.is_none();
+        let later = self.catalog.has_later_change(bucket, key, subscription.id, change.sequencer);
+        if is_ordered && later.boxed().await? {
+            return history;
+        }
+        match self.send_current(current).boxed().await {
+            // A permanent failure of the current version is recorded by that version's delivery.
+            Err(error) if !error.is_permanent() => Err(error),
+            _ => history,
+        }
+    }
+
+    /// Makes the destination's current object equal to `current`.
+    async fn send_current(&self, current: Option<ObjectReader>) -> Result<(), PlainError> {
+        let key = self.request.key.as_str();
+        let identity = |reader: &ObjectReader| headers::digest(&reader.head);
+        let sent = current.as_ref().map(identity);
+        match current {
+            Some(reader) => {
+                let Some(rule) = self.rule(&reader.head.settings.tags) else { return Ok(()) };
+                let remote = Remote::read(self.client, key).await?;
+                match remote.head().filter(|head| headers::is_replica_of(head, &reader.head)) {
+                    Some(head) => return self.send_attributes(&reader.head, head, None).await,
+                    None => self.send_object(reader, rule, &remote).boxed().await?,
+                }
+            }
+            None if self.rule(&Tags::default()).is_some_and(|rule| rule.delete_markers) => {
+                match Remote::read(self.client, key).await? {
+                    // The response to HEAD is the same if the bucket is missing.
+                    Remote::Absent => return Ok(self.client.head_bucket().await.map(drop)?),
+                    _ => drop(self.client.delete_object(key, None).await?),
+                }
+            }
+            None => return Ok(()),
+        }
+        // Another node may have delivered a later change before this write arrived.
+        let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
+        let now = existing(self.catalog.head_object(bucket, key, None).boxed().await)?;
+        if now.map(|(record, _)| headers::digest(&record)) == sent {
+            return Ok(());
+        }
+        let later = self.catalog.has_later_change(bucket, key, subscription.id, change.sequencer);
+        if later.boxed().await? { Ok(()) } else { Err(PlainError::Changed) }
+    }
+
+    /// Applies a change of a version that is not the source's current object.
+    async fn send_history(&self, version: VersionId) -> Result<(), PlainError> {
+        let (key, change) = (self.request.key.as_str(), self.request.change);
+        let is_older = |head: &RemoteHead| {
+            Origin::of(head).is_none_or(|origin| origin.sequencer < change.sequencer)
+        };
+        match change.summary.kind {
+            EventKind::DeleteMarker => {
+                let remote = Remote::read(self.client, key).await?;
+                if remote.head().is_some_and(is_older) {
+                    self.client.delete_object(key, None).await?;
+                }
+            }
+            EventKind::Delete => {
+                for (id, _) in self.replicas_of(version).boxed().await? {
+                    self.client.delete_object(key, Some(&id)).await?;
+                }
+            }
+            kind if kind.is_metadata_change() => {
+                let Some(reader) = self.open(Some(version)).await? else { return Ok(()) };
+                for (id, head) in self.replicas_of(version).boxed().await? {
+                    self.send_attributes(&reader.head, &head, Some(&id)).boxed().await?;
+                }
+            }
+            kind if kind.is_creation() => {
+                let Some(reader) = self.open(Some(version)).await? else { return Ok(()) };
+                let Some(rule) = self.rule(&reader.head.settings.tags) else { return Ok(()) };
+                let remote = Remote::read(self.client, key).await?;
+                let is_new = match remote.head() {
+                    Some(head) => is_older(head) && !headers::is_replica_of(head, &reader.head),
+                    None => self.newest_hidden().boxed().await?.as_ref().is_none_or(is_older),
+                };
+                if is_new {
+                    self.send_object(reader, rule, &remote).boxed().await?;
+                }
+            }
+            // A backfill cannot insert an older version below the destination's current one.
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Uploads an object, on the condition that the destination is still in the state `remote`.
+    async fn send_object(
+        &self,
+        mut reader: ObjectReader,
+        rule: &ReplicationRule,
+        remote: &Remote,
+    ) -> Result<(), PlainError> {
+        let DeliveryRequest { bucket, key, change, .. } = self.request;
+        self.check_replicable(&reader.head)?;
+        self.catalog.open_key(bucket, key, &mut reader.head.encryption, None).boxed().await?;
+        let mut headers = headers::of_object(&reader.head, rule, change.sequencer);
+        headers.extend(self.lock_headers(&reader.head).boxed().await?);
+        let condition = remote.condition();
+        match self.upload(&reader, &headers, &condition).boxed().await {
+            Err(PlainError::Remote(error))
+                if !condition.is_empty() && may_be_conditional(&error) =>
+            {
+                // If nothing changed, the destination does not support the condition.
+                match Remote::read(self.client, key.as_str()).await?.condition() == condition {
+                    true => self.upload(&reader, &headers, &HeaderMap::new()).boxed().await,
+                    false => Err(PlainError::Changed),
+                }
+            }
+            result => result,
+        }
+    }
+
+    fn check_replicable(&self, record: &ObjectRecord) -> Result<(), PlainError> {
+        if !is_readable_by_owner(self.request.bucket, record) {
+            return Err(PlainError::Unreplicable(UNREADABLE));
+        }
+        match record.encryption.as_deref() {
+            Some(it) if it.kept_by == MasterKeyRef::Client => Err(PlainError::Unreplicable(
+                "the object is encrypted with a customer-provided key, which is not stored",
+            )),
+            Some(_) if !self.client.is_confidential() => Err(PlainError::Unreplicable(
+                "cannot send an encrypted object over plain HTTP; give the target an https URL, \
+                 and run 'quorate replication verify --repair'",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the destination's newest object under a key whose current version is a delete marker.
+    async fn newest_hidden(&self) -> Result<Option<RemoteHead>, PlainError> {
+        let key = self.request.key.as_str();
+        let page = match self.client.list_versions(key, None).await {
+            Ok(page) => page,
+            // Without a listing, a duplicate can add a version but cannot change the current state.
+            Err(error) if matches!(error.status(), Some(400 | 403 | 405 | 501)) => return Ok(None),
+            Err(error) => return Err(error.into()),
+        };
+        match page.versions.iter().find(|it| it.object.key == key && !it.is_delete_marker) {
+            Some(newest) => Ok(self.client.head_object(key, Some(&newest.version_id)).await?),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the destination's versions that are replicas of `version`, with their IDs.
+    async fn replicas_of(
+        &self,
+        version: VersionId,
+    ) -> Result<Vec<(String, RemoteHead)>, PlainError> {
+        let (key, version) = (self.request.key.as_str(), version.to_string());
+        let (mut replicas, mut after, mut examined) = (Vec::new(), None, 0);
+        loop {
+            let page = match self.client.list_versions(key, after.as_ref()).await {
+                Err(error) if error.status() == Some(501) => return Ok(replicas),
+                page => page?,
+            };
+            examined += page.versions.len().max(1);
+            for listed in &page.versions {
+                if listed.object.key != key || listed.is_delete_marker {
+                    continue;
+                }
+                let head = self.client.head_object(key, Some(&listed.version_id)).await?;
+                let head = head.filter(|it| Origin::of(it).is_some_and(|it| it.version == version));
+                replicas.extend(head.map(|head| (listed.version_id.clone(), head)));
+            }
+            // The key sorts before all other keys that have it as a prefix.
+            let is_past_key = page.versions.iter().any(|it| it.object.key != key);
+            after = page.next.filter(|_| !is_past_key);
+            match after {
+                None => return Ok(replicas),
+                Some(_) if examined >= VERSIONS_MAX => {
+                    return Err(PlainError::Unreplicable(
+                        "the key has too many versions at the destination to find the replica",
+                    ));
+                }
+                Some(_) => {}
+            }
+        }
+    }
+
+    async fn open(&self, version: Option<VersionId>) -> Result<Option<ObjectReader>, CatalogError> {
+        let DeliveryRequest { bucket, key, .. } = self.request;
+        existing(self.catalog.get_object(bucket, key, version).boxed().await)
+    }
+
+    fn rule(&self, tags: &Tags) -> Option<&ReplicationRule> {
+        let rules = self.request.subscription.replication_rules();
+        ReplicationRule::applicable(rules, self.request.key.as_str(), tags)
+    }
+}
+
+/// Returns whether the condition of a write may have caused `error`. A server that rejects a large
+/// upload early may close the connection before its response is read.
+fn may_be_conditional(error: &RemoteError) -> bool {
+    matches!(error.status(), Some(409 | 412 | 501))
+        || error.is_missing_object()
+        || matches!(error.code(), "InvalidArgument" | "InvalidRequest" | "NotImplemented")
+        || matches!(error, RemoteError::Transport(TransportError::BrokenOff(_)))
+}

@@ -1,0 +1,188 @@
+//! The replicator, which delivers pending changes to S3 targets and chooses the protocol for each.
+//!
+//! The replicator looks the target up for every change, so a new address, secret or allow list
+//! applies to pending changes too.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::FutureExt as _;
+use parking_lot::Mutex;
+
+use quorate_base::env::Monotonic;
+use quorate_catalog::{
+    Catalog, Delivery, DeliveryError, DeliveryRequest, ObjectRecord, ReplicationStatus,
+};
+use quorate_network::client::outbound::Connector;
+use quorate_network::client::s3::S3Client;
+use quorate_network::client::{Credentials, Endpoint};
+use quorate_registry::settings::{Acl, GroupGrants, Permission, ReplicationRule, Subscription};
+use quorate_registry::{BucketRecord, Target};
+
+use super::exact::{ExactError, ExactPeer, send_change};
+use super::plain::{OpenUploads, PlainDelivery, PlainError, existing};
+use super::reports::ReplicationMode;
+use super::verification::Verifications;
+
+/// The time for which an endpoint without exact replication is not probed again.
+const PROBE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The result of the latest probe of a target.
+#[derive(Clone, Copy)]
+enum Support {
+    Unknown,
+    Exact,
+    PlainUntil(Monotonic),
+}
+
+/// The clients for one S3 target.
+pub(super) struct Destination {
+    target: Arc<Target>,
+    pub(super) client: S3Client,
+    pub(super) peer: ExactPeer,
+    support: Mutex<Support>,
+}
+
+/// The component that replicates buckets to S3 targets, and reports on that replication.
+pub struct Replicator {
+    pub(super) catalog: Catalog,
+    connector: Arc<dyn Connector>,
+    destinations: Mutex<BTreeMap<String, Arc<Destination>>>,
+    uploads: OpenUploads,
+    pub(super) verifications: Verifications,
+}
+
+impl Replicator {
+    /// Creates a replicator that reaches targets through `connector`.
+    #[must_use]
+    pub fn new(catalog: Catalog, connector: Arc<dyn Connector>) -> Self {
+        let (destinations, uploads, verifications) = Default::default();
+        Self { catalog, connector, destinations, uploads, verifications }
+    }
+
+    /// Returns the clients for the target of `subscription`, and the protocol to use. The error is a
+    /// message for the operator.
+    pub(super) async fn connect(
+        &self,
+        bucket: &BucketRecord,
+        subscription: &Subscription,
+    ) -> Result<(Arc<Destination>, ReplicationMode), String> {
+        let destination = self.destination(bucket, &subscription.target)?;
+        let now = self.catalog.coordinator().site().clock.monotonic();
+        let support = *destination.support.lock();
+        if matches!(support, Support::PlainUntil(time) if now < time) {
+            return Ok((destination, ReplicationMode::Plain));
+        }
+        let probed = destination.peer.probe(&self.catalog).boxed().await;
+        let (support, is_exact) = match (probed, support) {
+            // An exact replica needs the same versioning state, and cannot name a KMS key.
+            (Ok(peer), _) => {
+                let has_key =
+                    subscription.replication_rules().iter().any(|it| it.kms_key.is_some());
+                (Support::Exact, peer.is_versioned == bucket.is_versioned() && !has_key)
+            }
+            // A faulty proxy in front of a known Quorate cluster must not cause inexact copies.
+            (Err(ExactError::Unsupported), Support::Unknown | Support::PlainUntil(_)) => {
+                (Support::PlainUntil(now + PROBE_INTERVAL), false)
+            }
+            (Err(error), _) => return Err(error.to_string()),
+        };
+        *destination.support.lock() = support;
+        Ok((destination, if is_exact { ReplicationMode::Exact } else { ReplicationMode::Plain }))
+    }
+
+    fn destination(&self, bucket: &BucketRecord, name: &str) -> Result<Arc<Destination>, String> {
+        let registry = self.catalog.directory();
+        let target = registry.target(name).ok_or_else(|| {
+            format!("the target '{name}' does not exist; add it again with 'quorate target add'")
+        })?;
+        if !target.allows(bucket) {
+            return Err(format!("the allow list of the target '{name}' excludes this bucket"));
+        }
+        if let Some(known) = self.destinations.lock().get(name).filter(|it| it.target == target) {
+            return Ok(Arc::clone(known));
+        }
+        let endpoint = target.url.expose().parse().ok().as_ref().and_then(Endpoint::of);
+        let (Some(remote), Some(endpoint)) = (&target.s3, endpoint) else {
+            return Err(format!("the target '{name}' is not an S3 endpoint"));
+        };
+        let credentials = Credentials {
+            access_key_id: remote.access_key_id.clone(),
+            secret_access_key: remote.secret_access_key.0.clone(),
+            region: remote.region.clone(),
+        };
+        let outbound = self.connector.outbound(target.ca_pem.as_deref());
+        let outbound = outbound.map_err(|error| error.to_string())?;
+        let clock = Arc::clone(&self.catalog.coordinator().site().clock);
+        let client = S3Client::new(outbound, clock, endpoint, &remote.bucket, credentials);
+        let (peer, support) = (ExactPeer::over_s3(client.clone()), Mutex::new(Support::Unknown));
+        let destination = Arc::new(Destination { target, client, peer, support });
+        let mut destinations = self.destinations.lock();
+        destinations.retain(|name, _| registry.target(name).is_some());
+        destinations.insert(name.to_owned(), Arc::clone(&destination));
+        Ok(destination)
+    }
+
+    /// Returns whether a change must be sent. The source is read only if the answer depends on it.
+    async fn is_admitted(&self, request: DeliveryRequest<'_>) -> Result<bool, DeliveryError> {
+        let DeliveryRequest { bucket, subscription, key, change, .. } = request;
+        let (rules, kind) = (subscription.replication_rules(), change.summary.kind);
+        let skips_replicas = |rule: &ReplicationRule| {
+            kind.is_metadata_change() && rule.form.replica_modifications == Some(false)
+        };
+        if !has_foreign_objects(bucket) && !rules.iter().any(skips_replicas) {
+            return Ok(true);
+        }
+        let found = self.catalog.head_with_delivery(bucket, key, change.summary.version);
+        let found = existing(found.boxed().await).map_err(PlainError::from)?;
+        let Some((record, _, delivery)) = found else { return Ok(true) };
+        if !is_readable_by_owner(bucket, &record) {
+            return Err(DeliveryError::Permanent(UNREADABLE.to_owned()));
+        }
+        let rule = ReplicationRule::applicable(rules, key.as_str(), &record.settings.tags);
+        let is_replica = delivery.status(bucket, &record) == Some(ReplicationStatus::Replica);
+        Ok(!(is_replica && rule.is_some_and(skips_replicas)))
+    }
+}
+
+/// Returns whether other accounts can own objects that the bucket owner cannot read. Without an
+/// ownership setting, the bucket owner can grant itself access to every object.
+fn has_foreign_objects(bucket: &BucketRecord) -> bool {
+    bucket.settings.ownership.is_some() && bucket.settings.heeds_acls()
+}
+
+/// The reason that an object fails [`is_readable_by_owner`].
+pub(super) const UNREADABLE: &str =
+    "the object belongs to another account, and its ACL does not let the bucket owner read it";
+
+/// Returns whether the owner of `bucket` can obtain the data of `record`.
+pub(super) fn is_readable_by_owner(bucket: &BucketRecord, record: &ObjectRecord) -> bool {
+    let grants = |acl: &Acl| acl.grants(Some(&bucket.owner), Permission::Read, GroupGrants::Heeded);
+    !has_foreign_objects(bucket)
+        || record.settings.owner.as_ref().is_none_or(|owner| *owner == bucket.owner)
+        || record.settings.acl.as_ref().is_some_and(grants)
+}
+
+#[async_trait]
+impl Delivery for Replicator {
+    async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
+        if !self.is_admitted(request).await? {
+            return Ok(());
+        }
+        let connected = self.connect(request.bucket, request.subscription).await;
+        let (destination, mode) = connected.map_err(DeliveryError::Retry)?;
+        let catalog = &self.catalog;
+        match mode {
+            ReplicationMode::Exact => {
+                send_change(catalog, &destination.peer, request).boxed().await?;
+            }
+            ReplicationMode::Plain => {
+                let (client, uploads) = (&destination.client, &self.uploads);
+                PlainDelivery { catalog, client, uploads, request }.run().await?;
+            }
+        }
+        Ok(())
+    }
+}

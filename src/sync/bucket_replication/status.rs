@@ -1,0 +1,143 @@
+//! The status of bucket replication, and the operator's request for a resync.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
+
+use quorate_base::env::{Monotonic, deadline_in, timeout_at};
+use quorate_catalog::{BacklogReport, CatalogError, SubscriptionBacklog};
+use quorate_registry::settings::{Purpose, Subscription};
+use quorate_registry::{BucketRecord, RegistryError};
+
+use super::backfill::BackfillProgress;
+use super::replicator::Replicator;
+use super::reports::{ReplicationReport, ReplicationState, ResyncRequest};
+
+/// The time for which a report waits for the probes of all targets.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The number of subscriptions that a report examines concurrently.
+const CONCURRENT_SUBSCRIPTIONS: usize = 32;
+
+/// The reason that an operator's request about replication failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplicatorError {
+    /// The bucket, its configuration, its target or its verification does not exist.
+    #[error("{0}")]
+    NotFound(String),
+    /// Other verifications are running.
+    #[error("{0}")]
+    Busy(String),
+    /// The backlogs could not be read.
+    #[error(transparent)]
+    Catalog(#[from] CatalogError),
+    /// The bucket could not be changed.
+    #[error(transparent)]
+    Registry(#[from] RegistryError),
+}
+
+impl Replicator {
+    /// Returns the state of the replication of one bucket or of all buckets.
+    ///
+    /// # Errors
+    /// Returns an error if the bucket does not exist or the cluster has no layout yet.
+    pub async fn status(&self, bucket: Option<&str>) -> Result<ReplicationReport, ReplicatorError> {
+        let bucket = bucket.map(|name| self.bucket(name)).transpose()?;
+        let backlogs = self.catalog.backlogs(bucket.as_ref().map(|it| it.id)).boxed().await?;
+        let buckets = bucket.map_or_else(|| self.catalog.directory().buckets(), |it| vec![it]);
+        let deadline = deadline_in(&*self.catalog.coordinator().site().clock, PROBE_TIMEOUT);
+        let mut all = Vec::new();
+        for bucket in &buckets {
+            let subscriptions = bucket.settings.subscriptions.of(Purpose::Replication);
+            all.extend(subscriptions.map(|it| (Arc::clone(bucket), it.clone())));
+        }
+        let mut replications = Vec::new();
+        for batch in all.chunks(CONCURRENT_SUBSCRIPTIONS) {
+            let mut states = Vec::new();
+            for (bucket, subscription) in batch {
+                states.push(self.state(bucket, subscription, &backlogs, deadline).boxed());
+            }
+            replications.extend(join_all(states).await);
+        }
+        Ok(ReplicationReport {
+            replications,
+            unresponsive_nodes: backlogs.unresponsive.len() as u64,
+        })
+    }
+
+    async fn state(
+        &self,
+        bucket: &BucketRecord,
+        subscription: &Subscription,
+        backlogs: &BacklogReport,
+        deadline: Monotonic,
+    ) -> ReplicationState {
+        let clock = &*self.catalog.coordinator().site().clock;
+        let connected = timeout_at(clock, deadline, self.connect(bucket, subscription)).await;
+        let (mode, probe_error) = match connected {
+            Some(Ok((_, mode))) => (Some(mode), None),
+            Some(Err(error)) => (None, Some(error)),
+            None => (None, None),
+        };
+        let backfill = BackfillProgress::of(self.catalog.directory(), bucket, subscription);
+        // The census is up to a second old, so only the outbox index can confirm an empty backlog.
+        let is_drained = self.catalog.is_drained(bucket, subscription.id).boxed().await;
+        let is_drained = is_drained.unwrap_or(false);
+        let is_own = |it: &&SubscriptionBacklog| {
+            !is_drained && it.bucket == bucket.id && it.subscription == subscription.id
+        };
+        let backlog = backlogs.backlogs.iter().find(is_own);
+        let oldest = backlog.and_then(|backlog| backlog.oldest);
+        ReplicationState {
+            bucket: bucket.name.to_string(),
+            target: subscription.target.clone(),
+            mode,
+            rules: subscription.replication_rules().iter().filter(|it| it.enabled).count() as u64,
+            pending: backlog.map_or(u64::from(!is_drained), |backlog| backlog.pending),
+            lag_seconds: oldest.map_or(0, |oldest| clock.wall().0.saturating_sub(oldest.0) / 1000),
+            last_error: backlog.and_then(|backlog| backlog.error.clone()).or(probe_error),
+            caught_up: is_drained && backfill.is_none(),
+            backfill,
+        }
+    }
+
+    /// Starts a backfill that queues every object that the bucket's rules select.
+    ///
+    /// # Errors
+    /// Returns an error if the bucket does not replicate to the target or cannot be changed.
+    pub async fn resync(
+        &self,
+        bucket: &str,
+        request: &ResyncRequest,
+    ) -> Result<ReplicationReport, ReplicatorError> {
+        let (record, subscriptions) = self.subscriptions(bucket, request.target.as_deref())?;
+        let ids: Vec<_> = subscriptions.iter().map(|subscription| subscription.id).collect();
+        self.catalog.directory().request_resync(&record, &ids).boxed().await?;
+        self.status(Some(bucket)).await
+    }
+
+    pub(super) fn bucket(&self, name: &str) -> Result<Arc<BucketRecord>, ReplicatorError> {
+        let bucket = self.catalog.directory().bucket(name);
+        bucket.ok_or_else(|| ReplicatorError::NotFound(format!("bucket '{name}' does not exist")))
+    }
+
+    /// Returns a bucket and its replication subscriptions for `target`, or for all targets.
+    pub(super) fn subscriptions(
+        &self,
+        name: &str,
+        target: Option<&str>,
+    ) -> Result<(Arc<BucketRecord>, Vec<Subscription>), ReplicatorError> {
+        let bucket = self.bucket(name)?;
+        let all = bucket.settings.subscriptions.of(Purpose::Replication);
+        let selected: Vec<_> =
+            all.filter(|it| target.is_none_or(|target| it.target == target)).cloned().collect();
+        if selected.is_empty() {
+            let to = target.map(|target| format!(" for the target '{target}'")).unwrap_or_default();
+            let message = format!("bucket '{name}' has no replication rule{to}");
+            return Err(ReplicatorError::NotFound(message));
+        }
+        Ok((bucket, selected))
+    }
+}

@@ -1,0 +1,169 @@
+//! Verifications, which compare a bucket with its replication targets.
+//!
+//! A verification can outlast any request, so it runs as a task on the node that received the
+//! request, and clients poll for its result. The result is kept in memory. If the node restarts, the
+//! operator must start the verification again.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use parking_lot::Mutex;
+
+use quorate_base::env::TaskHandle;
+use quorate_base::types::BucketId;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{Purpose, Subscription};
+
+use super::backfill::common_prefix;
+use super::exact::{self, CompareOptions, Comparison, DifferenceKind};
+use super::metrics::DIFFERENCES;
+use super::plain;
+use super::replicator::Replicator;
+use super::reports::{
+    LISTED_DIFFERENCES_MAX, ReplicaComparison, ReplicaDifference, ReplicaMismatch,
+    ReplicaVerification, ReplicationMode, VerifyReplicasRequest,
+};
+use super::status::ReplicatorError;
+
+/// The maximum number of verifications that run on one node.
+const RUNNING_MAX: usize = 4;
+
+/// The maximum number of buckets whose latest verification a node keeps.
+const KEPT_MAX: usize = 32;
+
+struct Job {
+    request: VerifyReplicasRequest,
+    report: Arc<Mutex<ReplicaVerification>>,
+    _task: TaskHandle,
+}
+
+/// The latest verification of each bucket on this node.
+#[derive(Default)]
+pub(super) struct Verifications(Mutex<BTreeMap<BucketId, Job>>);
+
+impl Replicator {
+    /// Starts a verification. If the same verification is running, returns that one instead.
+    ///
+    /// # Errors
+    /// Returns an error if the bucket does not replicate to the target, or if a different
+    /// verification of the bucket or too many verifications are running.
+    pub fn start_verification(
+        self: &Arc<Self>,
+        name: &str,
+        request: VerifyReplicasRequest,
+    ) -> Result<ReplicaVerification, ReplicatorError> {
+        let (bucket, subscriptions) = self.subscriptions(name, request.target.as_deref())?;
+        let (context, mut jobs) = (self.catalog.coordinator().site(), self.verifications.0.lock());
+        let is_running = |job: &Job| job.report.lock().running;
+        match jobs.get(&bucket.id).filter(|job| is_running(job)) {
+            Some(job) if job.request == request => return Ok(job.report.lock().clone()),
+            Some(_) => {
+                let message = format!("another verification of '{name}' is running on this node");
+                return Err(ReplicatorError::Busy(message));
+            }
+            None if jobs.values().filter(|job| is_running(job)).count() >= RUNNING_MAX => {
+                let message = format!("this node is already running {RUNNING_MAX} verifications");
+                return Err(ReplicatorError::Busy(message));
+            }
+            None => {}
+        }
+        let finished = jobs.iter().filter(|(_, job)| !is_running(job));
+        let oldest = finished.min_by_key(|(_, job)| job.report.lock().started_unix_ms);
+        if let Some(oldest) = oldest.map(|(id, _)| *id).filter(|_| jobs.len() >= KEPT_MAX) {
+            jobs.remove(&oldest);
+        }
+        let initial = ReplicaVerification {
+            bucket: name.to_owned(),
+            started_unix_ms: context.clock.wall().0,
+            running: true,
+            in_sync: false,
+            targets: Vec::new(),
+        };
+        let (id, report) = (bucket.id, Arc::new(Mutex::new(initial.clone())));
+        let run =
+            Arc::clone(self).verify(bucket, subscriptions, request.clone(), Arc::clone(&report));
+        let task = context.tasks.spawn("replication verification", run.boxed());
+        jobs.insert(id, Job { request, report, _task: task });
+        Ok(initial)
+    }
+
+    /// Returns the latest verification of a bucket on this node.
+    ///
+    /// # Errors
+    /// Returns an error if the bucket does not exist or this node has not verified it.
+    pub fn verification(&self, name: &str) -> Result<ReplicaVerification, ReplicatorError> {
+        let id = self.bucket(name)?.id;
+        let report = self.verifications.0.lock().get(&id).map(|job| job.report.lock().clone());
+        report.ok_or_else(|| {
+            let message = format!("this node has not verified '{name}' since it was started");
+            ReplicatorError::NotFound(message)
+        })
+    }
+
+    async fn verify(
+        self: Arc<Self>,
+        bucket: Arc<BucketRecord>,
+        subscriptions: Vec<Subscription>,
+        request: VerifyReplicasRequest,
+        report: Arc<Mutex<ReplicaVerification>>,
+    ) {
+        for subscription in &subscriptions {
+            let (target, repair) = (subscription.target.clone(), request.repair);
+            let mut result = ReplicaComparison { target, repair, ..ReplicaComparison::default() };
+            result.error = self.compare(&bucket, subscription, &mut result).boxed().await.err();
+            DIFFERENCES.with_label_values(&[&result.target]).inc_by(result.differing);
+            report.lock().targets.push(result);
+        }
+        let mut report = report.lock();
+        let is_equal =
+            |it: &ReplicaComparison| it.error.is_none() && it.differing == 0 && it.pending == 0;
+        report.in_sync = report.targets.iter().all(is_equal);
+        report.running = false;
+    }
+
+    async fn compare(
+        &self,
+        bucket: &BucketRecord,
+        subscription: &Subscription,
+        result: &mut ReplicaComparison,
+    ) -> Result<(), String> {
+        let (destination, mode) = self.connect(bucket, subscription).await?;
+        result.mode = Some(mode);
+        if mode == ReplicationMode::Plain {
+            let (catalog, client) = (&self.catalog, &destination.client);
+            let compared = plain::compare(catalog, client, (bucket, subscription), result);
+            return compared.boxed().await.map_err(|error| error.to_string());
+        }
+        // An object that is still only in the origin has no digest, so it would count as equal.
+        if bucket.settings.subscriptions.of(Purpose::Import).next().is_some() {
+            return Err("an import is running; verify the replicas when it has finished".to_owned());
+        }
+        let options = CompareOptions {
+            prefix: common_prefix(subscription).to_owned(),
+            repair: result.repair,
+            listed_max: LISTED_DIFFERENCES_MAX,
+        };
+        let compared =
+            exact::compare(&self.catalog, bucket, subscription, &destination.peer, &options);
+        add_exact(result, compared.boxed().await.map_err(|error| error.to_string())?);
+        Ok(())
+    }
+}
+
+fn add_exact(result: &mut ReplicaComparison, exact: Comparison) {
+    (result.source_objects, result.destination_objects) =
+        (exact.local_versions, exact.remote_versions);
+    (result.differing, result.pending, result.queued) =
+        (exact.differing_versions, exact.pending, exact.queued);
+    let convert = |difference: exact::Difference| ReplicaDifference {
+        key: difference.key.as_str().to_owned(),
+        version_id: difference.version.map(|version| version.to_string()),
+        kind: match difference.kind {
+            DifferenceKind::Missing => ReplicaMismatch::Missing,
+            DifferenceKind::Extra => ReplicaMismatch::Extra,
+            DifferenceKind::Different => ReplicaMismatch::Different,
+        },
+    };
+    result.differences = exact.differences.into_iter().map(convert).collect();
+}

@@ -1,0 +1,6 @@
+//! Notifications, bucket replication, bucket import and sites.
+
+pub mod bucket_import;
+pub mod bucket_replication;
+pub mod events;
+pub mod sites;

@@ -1,0 +1,323 @@
+//! The writes of a failed home that lost to later writes of the new home.
+//!
+//! The returning site copies each such write into its *conflict bucket*, an ordinary bucket that
+//! belongs to the operator. The key is `BUCKET/TIME-SEQUENCER-KIND/KEY`, so a listing describes the
+//! conflicts, any S3 client can recover the data, and deleting an object resolves its conflict.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt};
+use serde::{Deserialize, Serialize};
+
+use quorate_base::codec::Md5;
+use quorate_base::env::log;
+use quorate_base::types::Key;
+use quorate_catalog::{
+    BodyError, BodyMd5, BodySource, ByteStream, CatalogError, DeletionRequest, DeliveryRequest,
+    ListEntry, ListObjects, MasterKeyRef, NewEncryption, NewObject, ObjectReader, ObjectRecord,
+    VerifiedBody, WriteCondition,
+};
+use quorate_cluster::tables::Level;
+use quorate_registry::{BucketRecord, CreateBucket, InvalidBucketName, OwnerId, RegistryError};
+
+use super::queries::{CONFLICTS, QUERY_TIMEOUT};
+use super::{PlacementError, Placements};
+
+/// The owner of buckets that belong to no account.
+const OPERATOR: &str = "operator";
+/// The number of conflicts that a site lists.
+const LISTED_MAX: usize = 1000;
+/// The maximum length of an object key, in bytes.
+const KEY_BYTES_MAX: usize = 1024;
+
+/// The write that was set aside.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ConflictKind {
+    /// An object, whose data was saved.
+    Put,
+    /// A deletion.
+    Delete,
+    /// An object whose data could not be saved, because it uses SSE-C or was already replaced.
+    Unsaved,
+}
+
+impl ConflictKind {
+    /// Returns the name that keys and reports use.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Put => "put",
+            Self::Delete => "delete",
+            Self::Unsaved => "unsaved",
+        }
+    }
+}
+
+/// A write that a failed home acknowledged, and that lost to a write of the new home.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Conflict {
+    /// The site that acknowledged the write.
+    pub site: String,
+    /// The bucket of the write.
+    pub bucket: String,
+    /// The object key. A key of nearly the maximum length is cut short.
+    pub key: String,
+    /// The kind of the write.
+    pub kind: ConflictKind,
+    /// The time of the write, in Unix milliseconds.
+    pub written_unix_ms: u64,
+    /// The size of the saved data, in bytes.
+    pub size: u64,
+    /// The bucket that holds the saved data.
+    pub saved_bucket: String,
+    /// The key of the saved data.
+    pub saved_key: String,
+}
+
+/// The conflicts of all sites.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConflictReport {
+    /// The first 1,000 conflicts of each site.
+    pub conflicts: Vec<Conflict>,
+    /// Whether a site has more conflicts than are listed.
+    pub is_truncated: bool,
+    /// The sites that did not respond.
+    pub unreachable: Vec<String>,
+}
+
+/// Returns the name of a site's conflict bucket.
+fn conflict_bucket(site: &str) -> String {
+    let name = format!("quorate-conflicts-{site}");
+    name.get(..63).unwrap_or(&name).trim_end_matches('-').to_owned()
+}
+
+/// Returns the key under which a write is saved.
+fn saved_key(bucket: &str, (time, sequencer): (u64, u64), kind: ConflictKind, key: &str) -> String {
+    let mut saved = format!("{bucket}/{time}-{sequencer:016x}-{}/{key}", kind.name());
+    saved.truncate(saved.floor_char_boundary(KEY_BYTES_MAX));
+    saved
+}
+
+/// Reverts [`saved_key`], and returns the bucket, the time, the kind and the key.
+fn parse_saved_key(saved: &str) -> Option<(&str, u64, ConflictKind, &str)> {
+    let (bucket, rest) = saved.split_once('/')?;
+    let (write, key) = rest.split_once('/')?;
+    let kinds = [ConflictKind::Put, ConflictKind::Delete, ConflictKind::Unsaved];
+    let kind = kinds.into_iter().find(|kind| write.rsplit('-').next() == Some(kind.name()))?;
+    Some((bucket, write.split('-').next()?.parse().ok()?, kind, key))
+}
+
+/// The data of an object as the body of a new object. Reads verify the stored checksums.
+struct SavedBody {
+    bytes: ByteStream,
+    length: u64,
+    md5: Md5,
+}
+
+#[async_trait]
+impl BodySource for SavedBody {
+    fn length(&self) -> Option<u64> {
+        Some(self.length)
+    }
+
+    async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
+        let next = self.bytes.try_next().await;
+        let next = next.map_err(|error| BodyError::Broken { reason: error.to_string() })?;
+        next.iter().for_each(|bytes| self.md5.update(bytes));
+        Ok(next)
+    }
+
+    fn verify(&mut self) -> Result<VerifiedBody, BodyError> {
+        Ok(VerifiedBody { md5: BodyMd5::Known(self.md5.clone().finish()), checksums: Vec::new() })
+    }
+}
+
+impl Placements {
+    /// Returns this site's conflict bucket, unless it is missing or an account has taken its name.
+    fn conflict_bucket(&self) -> Option<Arc<BucketRecord>> {
+        let bucket = self.catalog.directory().bucket(&conflict_bucket(&self.sites.local()?));
+        bucket.filter(|bucket| bucket.owner.0 == OPERATOR)
+    }
+
+    async fn create_conflict_bucket(&self) -> Result<Arc<BucketRecord>, PlacementError> {
+        let name = conflict_bucket(&self.local()?);
+        let invalid = |error: InvalidBucketName| PlacementError::Refused(error.to_string());
+        let (owner, registry) = (OwnerId(OPERATOR.to_owned()), self.catalog.directory());
+        let request = CreateBucket::new(name.parse().map_err(invalid)?, owner, Level::Strong);
+        match Box::pin(registry.create_bucket(request)).await {
+            Ok(_) | Err(RegistryError::BucketOwned | RegistryError::BucketTaken) => {}
+            Err(error) => return Err(error.into()),
+        }
+        self.conflict_bucket().ok_or_else(|| {
+            PlacementError::Refused(format!("bucket '{name}' belongs to an account; delete it"))
+        })
+    }
+
+    /// Saves the write of `request`, which another site has rejected.
+    pub(super) async fn set_aside(
+        &self,
+        request: DeliveryRequest<'_>,
+    ) -> Result<(), PlacementError> {
+        let DeliveryRequest { bucket, key, change, .. } = request;
+        let is_deletion = change.summary.kind.is_deletion();
+        let reader = if is_deletion { None } else { Box::pin(self.open_write(request)).await? };
+        let kind = match &reader {
+            Some(_) => ConflictKind::Put,
+            None if is_deletion => ConflictKind::Delete,
+            None => ConflictKind::Unsaved,
+        };
+        let store = match self.conflict_bucket() {
+            Some(store) => store,
+            None => self.create_conflict_bucket().await?,
+        };
+        let write = (change.time.0, change.sequencer);
+        let saved = Key::new(saved_key(bucket.name.as_str(), write, kind, key.as_str()));
+        let saved = saved.map_err(|error| PlacementError::Refused(error.to_string()))?;
+        let bytes = futures_util::stream::empty().boxed();
+        let mut body = SavedBody { bytes, length: 0, md5: Md5::default() };
+        let mut object = NewObject::default();
+        if let Some(reader) = reader {
+            (body.bytes, body.length) = (reader.read(0..reader.head.size), reader.head.size);
+            if reader.head.encryption.is_some() {
+                let encryption =
+                    self.catalog.new_encryption(&store, &saved, &NewEncryption::Cluster);
+                object.encryption = Some(Box::new(Box::pin(encryption).await?));
+            }
+            object.headers = reader.head.headers;
+        }
+        let put = self.catalog.put_object(&store, saved, object, WriteCondition::Always, &mut body);
+        Box::pin(put).await?;
+        let (bucket, key) = (&bucket.name, key.as_str());
+        log::warn!(%bucket, key, "conflicting write was set aside");
+        Ok(())
+    }
+
+    /// Opens the object that a change wrote, if it still exists and can be decrypted.
+    async fn open_write(
+        &self,
+        request: DeliveryRequest<'_>,
+    ) -> Result<Option<ObjectReader>, CatalogError> {
+        let DeliveryRequest { bucket, key, change, .. } = request;
+        let mut reader = match self.catalog.get_object(bucket, key, change.summary.version).await {
+            Ok(reader) => reader,
+            Err(
+                CatalogError::NoSuchKey
+                | CatalogError::NoSuchVersion
+                | CatalogError::DeleteMarker { .. },
+            ) => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        let encryption = reader.head.encryption.as_ref();
+        let needs_customer_key = encryption.is_some_and(|it| it.kept_by == MasterKeyRef::Client);
+        if needs_customer_key || reader.head.etag != change.summary.etag {
+            return Ok(None);
+        }
+        self.catalog.open_key(bucket, key, &mut reader.head.encryption, None).await?;
+        Ok(Some(reader))
+    }
+
+    /// Returns up to `max` objects of this site's conflict bucket.
+    async fn saved_objects(&self, max: usize) -> Result<Vec<ObjectRecord>, PlacementError> {
+        let Some(store) = self.conflict_bucket() else { return Ok(Vec::new()) };
+        let request = ListObjects { max, ..ListObjects::default() };
+        let page = Box::pin(self.catalog.list_objects(&store, &request)).await?;
+        let objects = page.entries.into_iter().filter_map(|entry| match entry {
+            ListEntry::Object(object) => Some(object),
+            ListEntry::CommonPrefix(_) => None,
+        });
+        Ok(objects.collect())
+    }
+
+    pub(super) async fn has_local_conflicts(&self) -> Result<bool, PlacementError> {
+        Ok(!self.saved_objects(1).await?.is_empty())
+    }
+
+    /// Lists this site's conflicts, and deletes the listed ones if `action` says so.
+    pub(super) async fn local_conflicts(
+        &self,
+        action: ConflictAction,
+    ) -> Result<ConflictReport, PlacementError> {
+        let (site, mut objects) = (self.local()?, self.saved_objects(LISTED_MAX + 1).await?);
+        let mut report =
+            ConflictReport { is_truncated: objects.len() > LISTED_MAX, ..<_>::default() };
+        objects.truncate(LISTED_MAX);
+        let store = self.conflict_bucket().filter(|_| action == ConflictAction::Delete);
+        for object in objects {
+            let Some((bucket, written_unix_ms, kind, key)) = parse_saved_key(object.key.as_str())
+            else {
+                continue;
+            };
+            if let Some(store) = &store {
+                let deletion = DeletionRequest::default();
+                Box::pin(self.catalog.delete_object(store, &object.key, deletion)).await?;
+            }
+            report.conflicts.push(Conflict {
+                site: site.clone(),
+                bucket: bucket.to_owned(),
+                key: key.to_owned(),
+                kind,
+                written_unix_ms,
+                size: object.size,
+                saved_bucket: conflict_bucket(&site),
+                saved_key: object.key.as_str().to_owned(),
+            });
+        }
+        Ok(report)
+    }
+
+    /// Lists the conflicts of all sites, and deletes the listed ones if `action` says so.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster is not a site.
+    pub async fn conflicts(
+        &self,
+        action: ConflictAction,
+    ) -> Result<ConflictReport, PlacementError> {
+        self.local()?;
+        let mut all = ConflictReport::default();
+        for site in self.site_names() {
+            let report: Result<ConflictReport, _> =
+                match self.monitor.is_down(&site, self.clock().monotonic()) {
+                    true => Err(PlacementError::unavailable("the site is down")),
+                    false => self.query((&site, CONFLICTS), &action, QUERY_TIMEOUT).await,
+                };
+            match report {
+                Ok(report) => {
+                    all.conflicts.extend(report.conflicts);
+                    all.is_truncated |= report.is_truncated;
+                }
+                Err(_) => all.unreachable.push(site),
+            }
+        }
+        Ok(all)
+    }
+}
+
+/// The treatment of listed conflicts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConflictAction {
+    /// The conflicts are kept.
+    List,
+    /// The conflicts and their saved data are deleted.
+    Delete,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ConflictKind, KEY_BYTES_MAX, parse_saved_key, saved_key};
+
+    #[test]
+    fn saved_key_describes_the_write_and_fits_the_key_limit() {
+        let saved = saved_key("my-bucket", (17, 3), ConflictKind::Delete, "a/b-put/c");
+        let long = saved_key("b", (17, 3), ConflictKind::Put, &"é".repeat(512));
+
+        assert_eq!(
+            parse_saved_key(&saved),
+            Some(("my-bucket", 17, ConflictKind::Delete, "a/b-put/c"))
+        );
+        assert!(long.len() <= KEY_BYTES_MAX && parse_saved_key(&long).is_some());
+    }
+}

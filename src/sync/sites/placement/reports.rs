@@ -1,0 +1,220 @@
+//! The reports on placements, and the operator's change of a bucket's copies and mode.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use quorate_cluster::tables::Level;
+use quorate_registry::settings::{Placement, PlacementChange, PlacementMode};
+use quorate_registry::{BucketRecord, Versioning};
+
+use super::monitor::StatusReport;
+use super::{PlacementError, Placements};
+
+/// The state of a bucket's copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CopyState {
+    /// The copy is receiving the existing objects.
+    Filling,
+    /// The copy is complete, apart from the replication lag.
+    Ready,
+    /// The site was the home until a failover, and has not delivered its last writes yet.
+    Failed,
+    /// The copy is being removed.
+    Removing,
+}
+
+/// A bucket's copy at one site.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyStatus {
+    /// The name of the site.
+    pub site: String,
+    /// The state of the copy.
+    pub state: CopyState,
+    /// The changes that the home has not delivered yet; `null` if the home has sent no report.
+    pub pending: Option<u64>,
+    /// The changes that this copy has not delivered to the home yet; `null` if it has sent no
+    /// report.
+    pub pending_to_home: Option<u64>,
+    /// The age of the oldest undelivered change in either direction, in milliseconds, as of the
+    /// last reports; `null` if the home has sent no report.
+    pub lag_ms: Option<u64>,
+    /// The error of the latest delivery, if it failed.
+    pub error: Option<String>,
+    /// The time as of which a comparison last found that the copy agrees with the home, in Unix
+    /// milliseconds.
+    pub agreed_unix_ms: Option<u64>,
+    /// The number of keys that differed in the latest comparison.
+    pub differences: u64,
+}
+
+/// A pause of a bucket's writes for a planned switch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FreezeStatus {
+    /// The site that is to become the home.
+    pub to: String,
+    /// The start of the pause, in Unix milliseconds.
+    pub since_unix_ms: u64,
+    /// The time at which the pause ends at the latest, in Unix milliseconds.
+    pub until_unix_ms: u64,
+}
+
+/// The sites of one bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketPlacement {
+    /// The bucket name.
+    pub bucket: String,
+    /// The site that serves the bucket.
+    pub home: String,
+    /// The URLs of the home's S3 port.
+    pub home_urls: Vec<String>,
+    /// The number of the home's term, which grows with every change of the home.
+    pub term: u64,
+    /// The sites that accept writes.
+    pub mode: PlacementMode,
+    /// Whether the copies serve reads in the mode `follow`.
+    pub stale_reads: bool,
+    /// The pause of a switch that is in progress.
+    pub frozen: Option<FreezeStatus>,
+    /// The copies at other sites.
+    pub copies: Vec<CopyStatus>,
+}
+
+/// A change to a bucket's copies or mode. Absent fields keep their values.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SetPlacementRequest {
+    /// The sites other than the home that are to have a copy. Other copies are deleted.
+    pub copies: Option<Vec<String>>,
+    /// The sites that accept writes.
+    pub mode: Option<PlacementMode>,
+    /// Whether the copies serve reads in the mode `follow`.
+    pub stale_reads: Option<bool>,
+}
+
+type Reports = BTreeMap<String, Arc<StatusReport>>;
+
+fn copy_status(name: &str, placement: &Placement, site: &str, reports: &Reports) -> CopyStatus {
+    let backlog = |from: &str, to: &str| {
+        let report = reports.get(from)?;
+        let backlog = report.backlog(name, to);
+        let lag = backlog.oldest.map_or(0, |oldest| report.time.0.saturating_sub(oldest.0));
+        Some((backlog.pending, lag, backlog.error))
+    };
+    let (sent, received) = (backlog(&placement.home, site), backlog(site, &placement.home));
+    let verification = placement.verified.get(site);
+    let state = match placement.can_take_over(site) {
+        _ if placement.failed.contains_key(site) => CopyState::Failed,
+        true => CopyState::Ready,
+        false if placement.filling.contains(site) => CopyState::Filling,
+        false => CopyState::Removing,
+    };
+    CopyStatus {
+        site: site.to_owned(),
+        state,
+        pending: sent.as_ref().map(|it| it.0),
+        pending_to_home: received.as_ref().map(|it| it.0),
+        lag_ms: sent.as_ref().map(|it| it.1.max(received.as_ref().map_or(0, |it| it.1))),
+        error: sent.into_iter().chain(received).find_map(|it| it.2),
+        agreed_unix_ms: verification.and_then(|it| it.agreed).map(|time| time.0),
+        differences: verification.map_or(0, |it| it.differences),
+    }
+}
+
+impl Placements {
+    /// Returns the placements of all buckets. The list is empty if the cluster is not a site.
+    pub async fn list(&self) -> Vec<BucketPlacement> {
+        let (buckets, reports) = (self.catalog.directory().buckets(), self.reports().await);
+        buckets.iter().filter_map(|it| self.describe(it.name.as_str(), &reports).ok()).collect()
+    }
+
+    /// Returns the placement of one bucket.
+    ///
+    /// # Errors
+    /// Returns an error if the bucket does not exist or the cluster is not a site.
+    pub async fn show(&self, name: &str) -> Result<BucketPlacement, PlacementError> {
+        self.describe(name, &self.reports().await)
+    }
+
+    async fn reports(&self) -> Reports {
+        let Some(local) = self.sites.local() else { return Reports::new() };
+        let own = Box::pin(self.local_report()).await.ok().map(|report| (local, Arc::new(report)));
+        let others = self.site_names().into_iter();
+        others.filter_map(|it| Some((it.clone(), self.monitor.report(&it)?))).chain(own).collect()
+    }
+
+    fn describe(&self, name: &str, reports: &Reports) -> Result<BucketPlacement, PlacementError> {
+        let (_, placement) = self.placed(name)?;
+        let copies = placement.copies.union(&placement.dropping);
+        Ok(BucketPlacement {
+            bucket: name.to_owned(),
+            home_urls: self.site_urls(&placement.home),
+            copies: copies.map(|site| copy_status(name, &placement, site, reports)).collect(),
+            term: placement.term,
+            mode: placement.mode,
+            stale_reads: placement.stale_reads,
+            frozen: placement.frozen.map(|it| FreezeStatus {
+                to: it.to,
+                since_unix_ms: it.since.0,
+                until_unix_ms: it.until.0,
+            }),
+            home: placement.home,
+        })
+    }
+
+    /// Changes a bucket's copies or mode. Copies are filled and removed in the background.
+    ///
+    /// # Errors
+    /// Returns [`PlacementError::Refused`] if the bucket cannot have the requested placement, and
+    /// [`PlacementError::Unavailable`] if the copies would change while the home is unavailable.
+    pub async fn configure(
+        &self,
+        name: &str,
+        request: SetPlacementRequest,
+    ) -> Result<BucketPlacement, PlacementError> {
+        let (bucket, placement) = self.placed(name)?;
+        let SetPlacementRequest { copies, mode, stale_reads } = request;
+        let copies: Option<BTreeSet<String>> = copies.map(Vec::into_iter).map(Iterator::collect);
+        copies.iter().flatten().try_for_each(|site| self.require_site(site))?;
+        if mode == Some(PlacementMode::Active) && bucket.versioning == Versioning::Suspended {
+            return Err(PlacementError::Refused(format!(
+                "bucket '{name}' cannot be active-active while its versioning is suspended; enable \
+                 versioning first"
+            )));
+        }
+        if copies.as_ref().is_some_and(|copies| !copies.is_subset(&placement.copies)) {
+            self.check_copyable(&bucket, &placement.home).await?;
+        }
+        // A copy may be all that remains of a bucket whose home does not respond.
+        if copies.as_ref().is_some_and(|copies| !placement.copies.is_subset(copies)) {
+            self.inspect(&placement.home, name).await.map_err(|error| {
+                PlacementError::unavailable(format!(
+                    "cannot remove a copy of bucket '{name}', because its home '{}' is \
+                     unavailable ({error}); restore that site, or run 'quorate site failover'",
+                    placement.home
+                ))
+            })?;
+        }
+        self.change(name, &PlacementChange::Configure { copies, mode, stale_reads }, &[]).await?;
+        self.show(name).await
+    }
+
+    /// Checks that all data of a bucket can be replicated to another site.
+    pub(super) async fn check_copyable(
+        &self,
+        bucket: &BucketRecord,
+        home: &str,
+    ) -> Result<(), PlacementError> {
+        let name = bucket.name.as_str();
+        if bucket.level != Level::Strong {
+            return Err(PlacementError::Refused(format!(
+                "cannot copy bucket '{name}' to another site, because its level is '{}'; run \
+                 'quorate bucket set {name} --level strong' first",
+                bucket.level
+            )));
+        }
+        self.inspect(home, name).await?.check_copyable(name)
+    }
+}

@@ -1,0 +1,207 @@
+//! The comparison of a bucket's copies with its home, on request and in the background.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use serde::{Deserialize, Serialize};
+
+use crate::bucket_replication::exact::{CompareOptions, DifferenceKind, compare};
+use quorate_base::env::UnixMillis;
+use quorate_registry::settings::{PlacementChange, Purpose};
+
+use super::jobs::{Phase, Progress};
+use super::queries::COMPARE;
+use super::{PlacementError, Placements};
+
+/// The number of differences that a comparison lists.
+const LISTED_MAX: usize = 100;
+/// The maximum number of concurrent comparisons on one node.
+pub(super) const COMPARISONS_MAX: usize = 16;
+/// The time limit for one comparison, which scans the whole bucket.
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
+
+/// A request to compare a bucket's copies. Repeat it until the response has `finished` set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VerifyCopiesRequest {
+    /// Whether each site sends the versions that the other site lacks or stores differently.
+    #[serde(default)]
+    pub repair: bool,
+}
+
+/// A version on which a copy and the home disagree.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DifferingKey {
+    /// The object key.
+    pub key: String,
+    /// The version ID, if the bucket is versioned.
+    pub version_id: Option<String>,
+    /// `missing` if only the home has the version, `extra` if only the copy has it, or `different`.
+    pub difference: String,
+}
+
+/// The result of comparing one copy with the home.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyComparison {
+    /// The site of the copy.
+    pub site: String,
+    /// The start of the comparison, in Unix milliseconds. If no key differs, the sites agree on all
+    /// changes that were delivered by this time.
+    pub started_unix_ms: u64,
+    /// The number of the home's objects, versions and delete markers.
+    pub versions: u64,
+    /// The number of versions that were skipped because a change of them is on its way.
+    pub pending: u64,
+    /// The number of keys that differ.
+    pub differing_keys: u64,
+    /// The number of versions that were queued for a repair.
+    pub queued: u64,
+    /// The first 100 differences.
+    pub differences: Vec<DifferingKey>,
+}
+
+/// The progress or result of comparing a bucket's copies.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopiesReport {
+    /// The bucket name.
+    pub bucket: String,
+    /// Whether all comparisons have finished.
+    pub finished: bool,
+    /// The current step, or an empty string if the comparisons have finished.
+    pub phase: String,
+    /// The results, once the comparisons have finished.
+    pub copies: Vec<CopyComparison>,
+}
+
+/// The sites that send their version of a key that differs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Repair {
+    Nothing,
+    FromHome,
+    BothWays,
+}
+
+/// A request that a site compare its data of a bucket with that of a peer.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct CompareQuery {
+    bucket: String,
+    peer: String,
+    repair: bool,
+}
+
+impl Placements {
+    /// Starts or continues the comparison of a bucket's copies, and waits a few seconds for it.
+    ///
+    /// # Errors
+    /// Returns an error if the bucket has no complete copy, or a site is unreachable.
+    pub async fn verify(
+        self: &Arc<Self>,
+        name: &str,
+        request: VerifyCopiesRequest,
+    ) -> Result<CopiesReport, PlacementError> {
+        let repair = if request.repair { Repair::BothWays } else { Repair::Nothing };
+        let (this, bucket) = (Arc::clone(self), name.to_owned());
+        let start = |phase| async move { this.verify_all(&bucket, repair, &phase).await }.boxed();
+        let (context, job) = (self.catalog.coordinator().site(), format!("{name} {repair:?}"));
+        let (finished, phase, copies) = match self.verifications.run(context, job, start).await? {
+            Progress::Running(phase) => (false, phase, Vec::new()),
+            Progress::Finished(copies) => (true, String::new(), copies),
+        };
+        Ok(CopiesReport { bucket: name.to_owned(), finished, phase, copies })
+    }
+
+    async fn verify_all(
+        &self,
+        name: &str,
+        repair: Repair,
+        phase: &Phase,
+    ) -> Result<Vec<CopyComparison>, PlacementError> {
+        let (placement, mut results) = (self.placed(name)?.1, Vec::new());
+        for site in placement.copies.iter().filter(|site| placement.has_usable_copy(site)) {
+            phase.set(format!("comparing sites '{}' and '{site}'", placement.home));
+            results.push(self.verify_copy(name, site, repair).await?);
+        }
+        if results.is_empty() {
+            return Err(PlacementError::Refused(format!(
+                "cannot verify bucket '{name}', because it has no complete copy; see 'quorate site \
+                 buckets'"
+            )));
+        }
+        Ok(results)
+    }
+
+    /// Compares one copy with the home, and records the result in the placement.
+    pub(super) async fn verify_copy(
+        &self,
+        name: &str,
+        site: &str,
+        repair: Repair,
+    ) -> Result<CopyComparison, PlacementError> {
+        let home = self.placed(name)?.1.home;
+        let mut result = self.compare_at(&home, name, site, repair).await?;
+        if repair == Repair::BothWays && result.differing_keys > 0 {
+            result.queued += self.compare_at(site, name, &home, repair).await?.queued;
+        }
+        let (checked, differences) = (UnixMillis(result.started_unix_ms), result.differing_keys);
+        let change = PlacementChange::Verified { site: site.to_owned(), checked, differences };
+        self.change(name, &change, &[]).await?;
+        Ok(result)
+    }
+
+    /// Lets `site` compare a bucket with `peer`, and waits for the result.
+    pub(super) async fn compare_at(
+        &self,
+        site: &str,
+        name: &str,
+        peer: &str,
+        repair: Repair,
+    ) -> Result<CopyComparison, PlacementError> {
+        let query = CompareQuery {
+            bucket: name.to_owned(),
+            peer: peer.to_owned(),
+            repair: repair != Repair::Nothing,
+        };
+        self.query((site, COMPARE), &query, COMPARE_TIMEOUT).await
+    }
+
+    pub(super) async fn compare_locally(
+        &self,
+        query: CompareQuery,
+    ) -> Result<CopyComparison, PlacementError> {
+        let CompareQuery { bucket: name, peer: site, repair, .. } = query;
+        let failure = |cause: &dyn std::fmt::Display| {
+            PlacementError::unavailable(format!(
+                "cannot compare '{name}' with site '{site}': {cause}"
+            ))
+        };
+        let _permit = self.comparisons.try_acquire().map_err(|_| failure(&"the node is busy"))?;
+        let (bucket, _) = self.placed(&name)?;
+        let subscription = bucket.settings.subscriptions.find(Purpose::Site, &site);
+        let subscription = subscription.ok_or_else(|| failure(&"the site has no copy"))?;
+        let options =
+            CompareOptions { repair, listed_max: LISTED_MAX, ..CompareOptions::default() };
+        let peer = self.peer(&bucket, &site);
+        let result = Box::pin(compare(&self.catalog, &bucket, subscription, &peer, &options)).await;
+        let result = result.map_err(|error| failure(&error))?;
+        let differences = result.differences.iter().map(|it| DifferingKey {
+            key: it.key.as_str().to_owned(),
+            version_id: it.version.map(|version| version.to_string()),
+            difference: match it.kind {
+                DifferenceKind::Missing => "missing",
+                DifferenceKind::Extra => "extra",
+                DifferenceKind::Different => "different",
+            }
+            .to_owned(),
+        });
+        Ok(CopyComparison {
+            site,
+            started_unix_ms: result.started.0,
+            versions: result.local_versions,
+            pending: result.pending,
+            differing_keys: result.differing_keys,
+            queued: result.queued,
+            differences: differences.collect(),
+        })
+    }
+}

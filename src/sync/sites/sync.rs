@@ -1,0 +1,464 @@
+//! Synchronization of the site list and the registry. Sites exchange their lists, and each site
+//! compares the digests of its entries with those of the principal.
+//!
+//! # Invariants
+//! 1. An entry never returns to an older value within a term. The local row version is read before
+//!    the principal's committed value, and the entry is stored by compare-and-swap on that version.
+//! 2. A site records the changes that a forced promotion discards before it overwrites any of them.
+//! 3. A new principal decides nothing after a planned promotion until it has every entry of the
+//!    former principal.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{Monotonic, NextStep, Step, UnixMillis, Worker, log};
+use quorate_registry::settings::Placement;
+use quorate_registry::{Entry, EntryDigest, EntryKey, Manifest, RegistryError, StoredEntry};
+
+use super::channel::Peer;
+use super::error::SiteError;
+use super::list::{Membership, Site, SiteList};
+use super::service::Sites;
+
+/// The route that exchanges site lists and synchronization states.
+pub(super) const STATUS_ROUTE: &str = "status";
+/// The route that runs one synchronization, and returns the resulting [`SyncStatus`].
+pub(super) const SYNC_ROUTE: &str = "sync";
+/// The route that returns committed entries.
+pub(super) const FETCH_ROUTE: &str = "fetch";
+const MANIFEST_ROUTE: &str = "manifest";
+
+/// The interval between synchronizations on the node that coordinates registry changes.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The interval on the other nodes, which need the result only for health checks.
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time limit for reading from the principal.
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(8);
+/// The number of entries in one fetch. The entry of an account can have several megabytes.
+const FETCH_BATCH: usize = 8;
+/// The maximum number of entries that a report lists.
+const LISTED_MAX: usize = 100;
+/// The allowance for clock skew when changes are dated against another site's clock, in milliseconds.
+const SKEW_ALLOWANCE_MS: u64 = 2_000;
+
+/// The state of one site's copy of the registry.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct SyncStatus {
+    /// The time since the site last had every entry of the principal, if it has since the node started.
+    pub(super) age: Option<Duration>,
+    /// The entries that the site cannot apply, each with the reason.
+    pub(super) unapplied: Vec<String>,
+    /// The changes that a forced promotion has discarded.
+    pub(super) lost_changes: Vec<String>,
+}
+
+/// The result of the latest status exchange with one site.
+#[derive(Clone, Debug)]
+pub(super) struct Contact {
+    /// The time of the latest successful exchange, or of the first attempt.
+    pub(super) since: Monotonic,
+    pub(super) result: Result<(Duration, SyncStatus), String>,
+}
+
+/// The results of this node's synchronizations.
+#[derive(Default)]
+pub(super) struct SyncState {
+    pub(super) contacts: BTreeMap<String, Contact>,
+    /// The start of the latest synchronization that left no difference.
+    pub(super) synced: Option<(Monotonic, UnixMillis)>,
+    unapplied: Vec<String>,
+    /// The latest manifest of the principal.
+    manifest: Arc<Manifest>,
+}
+
+/// A request that only the source of the registry in `term` may answer.
+#[derive(Serialize, Deserialize)]
+pub(super) struct InTerm<T> {
+    pub(super) term: u64,
+    pub(super) request: T,
+}
+
+impl Sites {
+    pub(super) fn add_sync_routes(&self) {
+        self.add_route(STATUS_ROUTE, |sites, sender: String, list: Arc<SiteList>| async move {
+            let own = sites.membership()?;
+            // A removed site must not promote itself back into the list.
+            if !own.list.removed.contains(&sender) {
+                sites.adopt(list).await?;
+            }
+            Ok((sites.list().unwrap_or_else(|| Arc::clone(&own.list)), sites.sync_status()))
+        });
+        self.add_route(SYNC_ROUTE, |sites, _, list: Arc<SiteList>| async move {
+            sites.adopt(list).await?;
+            sites.synchronize().await.map(|()| sites.sync_status())
+        });
+        self.add_route(
+            MANIFEST_ROUTE,
+            |sites, sender: String, known: InTerm<EntryDigest>| async move {
+                sites.require_source(&sender, known.term)?;
+                Ok(Some(sites.registry().manifest()).filter(|it| it.digest != known.request))
+            },
+        );
+        self.add_route(
+            FETCH_ROUTE,
+            |sites, sender: String, keys: InTerm<Vec<EntryKey>>| async move {
+                sites.require_source(&sender, keys.term)?;
+                let keys = keys.request.iter().filter(|key| key.is_global()).take(FETCH_BATCH);
+                let reads: Vec<_> = keys.map(|key| sites.registry().committed_entry(key)).collect();
+                Ok(join_all(reads).await.into_iter().collect::<Result<Vec<_>, _>>()?)
+            },
+        );
+    }
+
+    fn require_source(&self, sender: &str, term: u64) -> Result<(), SiteError> {
+        let own = self.membership()?;
+        match own.list.term == term && own.list.source_of(sender) == Some(own.local.as_str()) {
+            true => Ok(()),
+            false => Err(SiteError::NotPrincipal(own.local.clone())),
+        }
+    }
+
+    /// Returns the worker that keeps the site list and the registry up to date.
+    #[must_use]
+    pub fn worker(&self) -> Worker {
+        let step: Step<Self> = |sites| {
+            async move {
+                let is_ready = sites.is_active() && sites.registry().unready().is_none();
+                let result = if is_ready { sites.run_round().await } else { Ok(()) };
+                sites.publish_metrics();
+                let is_idle = is_ready && !sites.registry().is_change_coordinator();
+                let pause = if is_idle { IDLE_INTERVAL } else { INTERVAL };
+                Some(NextStep::after(pause).telling(&result))
+            }
+            .boxed()
+        };
+        Worker::new("sites", NextStep::now(), self.clone(), step)
+    }
+
+    async fn run_round(&self) -> Result<(), SiteError> {
+        if self.stored_membership()?.is_leaving {
+            return Box::pin(self.finish_leaving()).await;
+        }
+        // An unreachable site must not delay the synchronization with the principal, which therefore
+        // repeats until the slowest status exchange has ended.
+        let mut poll = Box::pin(self.poll().fuse());
+        loop {
+            let sync = Box::pin(self.synchronize());
+            let result = match futures_util::future::select(sync, &mut poll).await {
+                futures_util::future::Either::Left((result, _)) => result,
+                futures_util::future::Either::Right(((), sync)) => return sync.await,
+            };
+            let deadline = quorate_base::env::deadline_in(self.clock(), INTERVAL);
+            if quorate_base::env::timeout_at(self.clock(), deadline, &mut poll).await.is_some() {
+                return result;
+            }
+        }
+    }
+
+    /// Exchanges the site list with every other site, and records which sites responded.
+    pub async fn poll(&self) {
+        let Ok(own) = self.membership() else { return };
+        let exchanges: Vec<_> = own.others().map(|site| self.exchange_status(&own, site)).collect();
+        join_all(exchanges).await;
+        self.state.sync.lock().contacts.retain(|name, _| own.list.site(name).is_some());
+        self.state.has_polled.store(true, Ordering::Release);
+    }
+
+    /// Exchanges the site list with one site, which need not be in the list.
+    pub(super) async fn exchange_status(&self, own: &Membership, site: &Site) {
+        let peer = Peer { site, sender: &own.local, key: &own.list.key };
+        let mut started = self.clock().monotonic();
+        let exchange = || self.call_peer(peer, STATUS_ROUTE, &own.list, STATUS_TIMEOUT);
+        let mut reply: Result<(Arc<SiteList>, SyncStatus), _> = exchange().await;
+        // One endpoint that drops packets must not make the whole site look unreachable.
+        if reply.is_err() && site.endpoints.len() > 1 && self.is_reachable(&site.name) {
+            started = self.clock().monotonic();
+            reply = exchange().await;
+        }
+        let now = self.clock().monotonic();
+        let result = match reply {
+            Ok((list, status)) => {
+                if let Err(error) = Box::pin(self.adopt(list)).await {
+                    log::warn!(%error, "failed to store a newer site list");
+                }
+                Ok((now.since(started), status))
+            }
+            Err(SiteError::Unreachable { reason, .. }) => Err(reason),
+            Err(error) => Err(error.to_string()),
+        };
+        let mut state = self.state.sync.lock();
+        let known = state.contacts.get(&site.name).filter(|_| result.is_err());
+        let since = known.map_or(now, |contact| contact.since);
+        state.contacts.insert(site.name.clone(), Contact { since, result });
+    }
+
+    /// Returns whether the latest status exchange with a site succeeded, or none has ended yet.
+    #[must_use]
+    pub fn is_reachable(&self, site: &str) -> bool {
+        self.state.sync.lock().contacts.get(site).is_none_or(|contact| contact.result.is_ok())
+    }
+
+    /// Stores `list` if it is newer than this site's list, or starts to leave if it says so.
+    pub(super) async fn adopt(&self, list: Arc<SiteList>) -> Result<(), SiteError> {
+        let own = self.membership()?;
+        let is_stubborn =
+            is_planted(Mutation::PrincipalIgnoresTerm) && own.list.principal == own.local;
+        if !list.is_newer_than(&own.list) || is_stubborn {
+            return Ok(());
+        }
+        let is_leaving = match list.site(&own.local) {
+            Some(site) => site.cluster != self.cluster_id()?,
+            None if list.removed.contains(&own.local) => true,
+            // The list is from a forced promotion of a site that never knew this one.
+            None => return Ok(()),
+        };
+        self.change_membership(|stored| {
+            if list.is_newer_than(&stored.list) {
+                stored.list = Arc::clone(&list);
+                stored.is_leaving |= is_leaving;
+            }
+            Ok(())
+        })
+        .await?;
+        if own.list.principal == own.local && list.principal != own.local {
+            log::warn!(
+                principal = list.principal,
+                term = list.term,
+                "stepped down as the principal site"
+            );
+        }
+        match is_leaving {
+            true => Box::pin(self.finish_leaving()).await,
+            false => Ok(()),
+        }
+    }
+
+    pub(super) fn sync_status(&self) -> SyncStatus {
+        let Ok(own) = self.membership() else { return SyncStatus::default() };
+        let (state, lost_changes) = (self.state.sync.lock(), own.lost_changes.clone());
+        if own.list.is_decided_by(&own.local) {
+            return SyncStatus { age: Some(Duration::ZERO), unapplied: Vec::new(), lost_changes };
+        }
+        let age = state.synced.map(|(at, _)| self.clock().monotonic().since(at));
+        SyncStatus { age, unapplied: state.unapplied.clone(), lost_changes }
+    }
+
+    /// Makes this site's registry equal to the principal's, as far as that is possible.
+    pub(super) async fn synchronize(&self) -> Result<(), SiteError> {
+        let (own, started) = (self.membership()?, (self.clock().monotonic(), self.clock().wall()));
+        let Some(source) = own.list.source_of(&own.local) else {
+            if own.list.is_decided_by(&own.local) {
+                self.state.sync.lock().synced = Some(started);
+            }
+            return Ok(());
+        };
+        let keys = Box::pin(self.differences(&own, source)).await?;
+        let mut unapplied = Vec::new();
+        for batch in keys.chunks(FETCH_BATCH) {
+            let results = Box::pin(self.pull(&own, source, batch)).await?;
+            for (key, result) in batch.iter().zip(results) {
+                let result = match result {
+                    Err(SiteError::Conflict) => Box::pin(self.refresh(key)).await,
+                    result => result,
+                };
+                unapplied.extend(result.err().map(|error| describe_failure(key, &error)));
+            }
+        }
+        unapplied.truncate(LISTED_MAX);
+        let is_complete = unapplied.is_empty();
+        {
+            let mut state = self.state.sync.lock();
+            state.synced = Some(started).filter(|_| is_complete).or(state.synced);
+            state.unapplied = unapplied;
+        }
+        if !is_complete || own.list.handover_from.is_none() {
+            return Ok(());
+        }
+        self.change_membership(|stored| {
+            if stored.list.term == own.list.term && stored.list.principal == stored.local {
+                let list = Arc::make_mut(&mut stored.list);
+                (list.handover_from, list.revision) = (None, list.revision + 1);
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Returns the entries that differ from the manifest of `source`. The first call after a forced
+    /// promotion also records the lost changes.
+    async fn differences(
+        &self,
+        own: &Membership,
+        source: &str,
+    ) -> Result<Vec<EntryKey>, SiteError> {
+        let known = Arc::clone(&self.state.sync.lock().manifest);
+        let request = InTerm { term: own.list.term, request: known.digest };
+        let newer: Option<Arc<Manifest>> =
+            self.call(source, MANIFEST_ROUTE, &request, READ_TIMEOUT).await?;
+        let (theirs, ours) = (newer.unwrap_or(known), self.registry().manifest());
+        self.state.sync.lock().manifest = Arc::clone(&theirs);
+        let differs = |key: &&EntryKey| {
+            let wanted = theirs.entries.get(*key);
+            let is_kept =
+                || key.is_encryption_key() && self.registry().entry(key).version.was_written();
+            wanted != ours.entries.get(*key)
+                && wanted != Some(&EntryDigest::UNREADABLE)
+                && !is_kept()
+        };
+        let keys: BTreeSet<EntryKey> = match theirs.digest == ours.digest {
+            true => BTreeSet::new(),
+            false => {
+                theirs.entries.keys().chain(ours.entries.keys()).filter(differs).cloned().collect()
+            }
+        };
+        self.record_lost_changes(own, &ours, &keys).await?;
+        Ok(keys.into_iter().collect())
+    }
+
+    async fn record_lost_changes(
+        &self,
+        own: &Membership,
+        ours: &Manifest,
+        differing: &BTreeSet<EntryKey>,
+    ) -> Result<(), SiteError> {
+        let Some(takeover) = own.list.takeover.filter(|it| it.term > own.reconciled_term) else {
+            return Ok(());
+        };
+        let known_until = takeover.synced_until.0.saturating_sub(SKEW_ALLOWANCE_MS);
+        let describe = |key: &EntryKey| {
+            let stored = self.registry().entry(key);
+            let verb = if stored.digest.is_some() { "created or changed" } else { "deleted" };
+            (stored.changed.0 > known_until).then(|| format!("{key} was {verb}"))
+        };
+        // If the new principal started with this site's entries, every difference is a later change
+        // of its own, such as the failover of a bucket.
+        let lost: Vec<String> = match takeover.entries == Some(ours.digest_without_keys()) {
+            true => Vec::new(),
+            false => differing.iter().filter_map(describe).collect(),
+        };
+        for change in &lost {
+            log::warn!(
+                change,
+                term = takeover.term,
+                "discarded a change that the new principal site lacks"
+            );
+        }
+        self.change_membership(|stored| {
+            if stored.reconciled_term < takeover.term {
+                stored.reconciled_term = takeover.term;
+                stored.lost_changes.extend(lost.iter().take(LISTED_MAX).cloned());
+                if lost.len() > LISTED_MAX {
+                    let more = lost.len() - LISTED_MAX;
+                    stored.lost_changes.push(format!("{more} more changes, which the log lists"));
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Fetches one entry from the principal and stores it.
+    pub(super) async fn refresh(&self, key: &EntryKey) -> Result<(), SiteError> {
+        const ATTEMPTS: usize = 4;
+        for _ in 0..ATTEMPTS {
+            let own = self.membership()?;
+            let Some(source) = own.list.source_of(&own.local) else { return Ok(()) };
+            if own.list.takeover.is_some_and(|it| it.term > own.reconciled_term) {
+                Box::pin(self.differences(&own, source)).await?;
+            }
+            match Box::pin(self.pull(&own, source, std::slice::from_ref(key))).await?.pop() {
+                Some(Err(SiteError::Conflict)) | None => {}
+                Some(result) => return result,
+            }
+        }
+        Err(RegistryError::BucketChanging.into())
+    }
+
+    /// Fetches entries from `source`, and returns the result of storing each of them.
+    async fn pull(
+        &self,
+        own: &Membership,
+        source: &str,
+        keys: &[EntryKey],
+    ) -> Result<Vec<Result<(), SiteError>>, SiteError> {
+        let local: Vec<StoredEntry> = keys.iter().map(|key| self.registry().entry(key)).collect();
+        let request = InTerm { term: own.list.term, request: keys };
+        let fetched: Vec<StoredEntry> =
+            self.call(source, FETCH_ROUTE, &request, READ_TIMEOUT).await?;
+        // The answer of a former principal must not overwrite the changes of its successor. That
+        // includes this site's own changes after a concurrent call has completed the handover.
+        let now = self.membership()?;
+        let is_source =
+            now.list.term == own.list.term && now.list.source_of(&now.local) == Some(source);
+        if !is_source || fetched.len() != keys.len() {
+            return Err(SiteError::NotPrincipal(source.to_owned()));
+        }
+        let mut results = Vec::new();
+        for ((key, local), wanted) in keys.iter().zip(local).zip(fetched) {
+            results.push(Box::pin(self.store(own, key, local, wanted)).await);
+        }
+        Ok(results)
+    }
+
+    async fn store(
+        &self,
+        own: &Membership,
+        key: &EntryKey,
+        local: StoredEntry,
+        wanted: StoredEntry,
+    ) -> Result<(), SiteError> {
+        if local.digest == wanted.digest || wanted.digest == Some(EntryDigest::UNREADABLE) {
+            return Ok(());
+        }
+        if rolls_back_placement(local.entry.as_ref(), wanted.entry.as_ref()) {
+            return Err(SiteError::Refused(
+                "the principal has an outdated placement of this bucket, so this site keeps its \
+                 own; promote a site that has the current placement"
+                    .to_owned(),
+            ));
+        }
+        let registry = self.registry().local_site();
+        let result = registry.swap_entry(key, local.version, wanted.entry.as_ref()).await;
+        // The bucket no longer exists at the other sites, but has data here. Only as its home can
+        // this site let the owner copy and delete that data.
+        if let (Err(RegistryError::BucketNotEmpty), Some(Entry::Bucket(mut kept))) =
+            (&result, local.entry)
+            && let Some(placement) = &mut kept.settings.placement
+            && placement.is_stored_at(&own.local)
+            && **placement != Placement::at(&own.local)
+        {
+            **placement = Placement::at(&own.local);
+            let version = registry.entry(key).version;
+            registry.swap_entry(key, version, Some(&Entry::Bucket(kept))).await?;
+        }
+        Ok(result?)
+    }
+}
+
+/// Returns whether `wanted` has an older placement of the same bucket, which a forced promotion of
+/// a stale site can cause. That placement may name a home that has since dropped its data.
+fn rolls_back_placement(local: Option<&Entry>, wanted: Option<&Entry>) -> bool {
+    let (Some(Entry::Bucket(local)), Some(Entry::Bucket(wanted))) = (local, wanted) else {
+        return false;
+    };
+    let placements = local.settings.placement.as_ref().zip(wanted.settings.placement.as_ref());
+    local.created == wanted.created && placements.is_some_and(|(own, other)| own.term > other.term)
+}
+
+fn describe_failure(key: &EntryKey, error: &SiteError) -> String {
+    match error {
+        SiteError::Registry(RegistryError::BucketNotEmpty) => format!(
+            "{key}: the principal does not have this bucket, but this site has data in it; copy \
+             the objects that you need, and delete all of them"
+        ),
+        error => format!("{key}: {error}"),
+    }
+}
