@@ -334,8 +334,13 @@ impl Cluster {
     }
 
     /// Returns one message for each node that exited unexpectedly.
-    pub fn fallen(&mut self) -> Vec<String> {
+    pub fn unexpected_exits(&mut self) -> Vec<String> {
         self.take_fallen().into_iter().map(|(_, message)| message).collect()
+    }
+
+    #[doc(hidden)]
+    pub fn fallen(&mut self) -> Vec<String> {
+        self.unexpected_exits()
     }
 
     /// Returns the nodes that exited unexpectedly since the last call, each with a message. These
@@ -433,7 +438,7 @@ mod tests {
         assert!(!cluster.is_stopped(2).unwrap() && !cluster.kill(2).unwrap());
         assert_eq!(process_state(all[1]), None);
         assert!(cluster.pause(2).is_err());
-        assert!(cluster.fallen().is_empty());
+        assert!(cluster.unexpected_exits().is_empty());
         cluster.start_node(2).unwrap();
         assert_eq!(ids(&cluster).len(), 3);
         let last = ids(&cluster);

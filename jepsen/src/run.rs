@@ -177,7 +177,7 @@ pub async fn run(config: &RunConfig, clock: Arc<OsClock>) -> anyhow::Result<RunR
     let ended = runner.execute(&mut testbed, history).await;
     let context = ended.inspect_err(|_| testbed.folder().keep())?;
     context.history().finish()?;
-    for exit in testbed.cluster_mut().fallen() {
+    for exit in testbed.cluster_mut().unexpected_exits() {
         context.violation(exit);
     }
     let text = std::fs::read_to_string(&path)?;

@@ -168,7 +168,7 @@ impl Fixture {
 
     async fn finish(mut self) -> anyhow::Result<Verdict> {
         self.load.audit().await;
-        for exit in self.cluster.fallen() {
+        for exit in self.cluster.unexpected_exits() {
             self.load.violation(exit);
         }
         self.load.history().finish()?;

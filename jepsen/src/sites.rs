@@ -101,7 +101,7 @@ async fn run(
     context.history().finish()?;
 
     let verdicts = check(&parse(&std::fs::read_to_string(&path)?)?, &effects)?;
-    let violations = [context.violations(), testbed.cluster_mut().fallen()].concat();
+    let violations = [context.violations(), testbed.cluster_mut().unexpected_exits()].concat();
     Ok(RunResult { verdicts, violations, notes, effects, folder: None, page: None })
 }
 

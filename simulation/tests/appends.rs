@@ -108,7 +108,7 @@ impl TestCluster {
         let request =
             CreateBucket::new("logs".parse().unwrap(), OwnerId("o".into()), Level::Strong);
         let node = cluster.node(World::node_id(1)).unwrap();
-        let bucket = node.directory.create_bucket(request).await.unwrap();
+        let bucket = node.registry().create_bucket(request).await.unwrap();
         let harness = Self { cluster, bucket, key: keys_of_one_shard(1).remove(0) };
         harness.put(&harness.key, Bytes::new()).await;
         harness
@@ -144,7 +144,8 @@ impl TestCluster {
     /// Appends in a task of a node, so that a crash of the node interrupts the append.
     async fn append_on(&self, via: u8, data: Bytes) -> Verdict {
         let Some(node) = self.cluster.node(World::node_id(via)) else { return Verdict::Rejected };
-        let (tasks, (sender, receiver)) = (Arc::clone(&node.seams.tasks), oneshot::channel());
+        let (tasks, (sender, receiver)) =
+            (Arc::clone(&node.environment().tasks), oneshot::channel());
         let (bucket, key) = (Arc::clone(&self.bucket), self.key.clone());
         let append = async move {
             let verdict = match node.catalog.append_target(&bucket, &key).await {

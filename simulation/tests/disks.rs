@@ -408,11 +408,11 @@ async fn filled_cluster(code: Option<&str>) -> Arc<Cluster> {
     cluster.init().await.unwrap();
     let node = cluster.node(World::node_id(2)).unwrap();
     let request = CreateBucket::new("kept".parse().unwrap(), OwnerId("o".into()), Level::Strict);
-    while node.directory.create_bucket(request.clone()).await.is_err() {
+    while node.registry().create_bucket(request.clone()).await.is_err() {
         world.time().sleep(Duration::from_secs(1)).await;
     }
     world.time().sleep(Duration::from_secs(5)).await;
-    let bucket = node.directory.bucket("kept").unwrap();
+    let bucket = node.registry().bucket("kept").unwrap();
     for number in 0..20 {
         let (key, object) = (Key::new(format!("k{number}")).unwrap(), NewObject::default());
         let mut body = ReadyBody::new(vec![number; 600_000]);

@@ -155,11 +155,15 @@ impl TestCluster {
 
     async fn create_bucket(&self, name: &str, n: u8) {
         let request = CreateBucket::new(name.parse().unwrap(), OwnerId("o".into()), Level::Strong);
-        self.node(1).directory.create_bucket(CreateBucket { n: Some(n), ..request }).await.unwrap();
+        self.node(1)
+            .registry()
+            .create_bucket(CreateBucket { n: Some(n), ..request })
+            .await
+            .unwrap();
     }
 
     fn bucket(&self) -> Arc<BucketRecord> {
-        self.node(1).directory.bucket(BUCKET).unwrap()
+        self.node(1).registry().bucket(BUCKET).unwrap()
     }
 
     async fn put(&self, numbers: Range<u32>) {

@@ -91,7 +91,7 @@ impl TestCluster {
         harness.sleep(5).await;
         let request = CreateBucket::new(BUCKET.parse().unwrap(), OwnerId("o".into()), setup.level);
         let request = CreateBucket { n: Some(setup.n), ..request };
-        harness.node(1).directory.create_bucket(request).await.unwrap();
+        harness.node(1).registry().create_bucket(request).await.unwrap();
         let large = options.code.map_or(20_000, |code| code.data() << 18);
         harness.objects.extend((0..SMALL_OBJECTS).map(|it| (format!("small/{it}"), 1 + it * 20)));
         harness.objects.extend((0..LARGE_OBJECTS).map(|it| (format!("large/{it}"), large)));
@@ -112,7 +112,7 @@ impl TestCluster {
     }
 
     fn bucket(&self) -> Arc<BucketRecord> {
-        self.node(1).directory.bucket(BUCKET).unwrap()
+        self.node(1).registry().bucket(BUCKET).unwrap()
     }
 
     async fn put(&self, name: &str, size: usize) {

@@ -105,7 +105,7 @@ impl TestCluster {
             row: &row,
             n: 0,
             era: 1,
-            begun: node.coordinator.site().now(),
+            begun: node.coordinator.context().now(),
             tombstone: layout_row(0, Vec::new()),
             keeps_base: false,
         };

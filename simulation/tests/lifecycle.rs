@@ -65,7 +65,7 @@ impl TestCluster {
 
     async fn set_rules(&self, rules: Vec<LifecycleRule>) {
         let change = SettingsChange::Lifecycle(rules, SmallObjectRule::default());
-        self.catalog(2).directory().change_settings(&self.bucket, change).await.unwrap();
+        self.catalog(2).registry().change_settings(&self.bucket, change).await.unwrap();
     }
 
     async fn put(&self, name: &str, object: NewObject) {
@@ -85,7 +85,7 @@ impl TestCluster {
     /// Enables versioning and writes one version with a 30-minute retention period.
     async fn with_retained(self, name: &str) -> (Self, Option<VersionId>) {
         let versioned =
-            self.catalog(2).directory().set_versioning(&self.bucket, Versioning::Enabled).await;
+            self.catalog(2).registry().set_versioning(&self.bucket, Versioning::Enabled).await;
         let harness = Self { bucket: versioned.unwrap(), ..self };
         let now = harness.cluster.world().wall(Self::id(2)).unwrap().now();
         let sleep_until = UnixMillis(now.0 + 1_800_000);
@@ -128,10 +128,10 @@ fn with_bucket<F: Future<Output = ()>>(seed: u64, nodes: u8, test: impl FnOnce(T
         let catalog = cluster.node(TestCluster::id(1)).unwrap().catalog.clone();
         let (name, owner) = ("tests".parse().unwrap(), OwnerId("o".to_owned()));
         let request = CreateBucket::new(name, owner, Level::Strong);
-        while catalog.directory().create_bucket(request.clone()).await.is_err() {
+        while catalog.registry().create_bucket(request.clone()).await.is_err() {
             world.time().sleep(Duration::from_millis(200)).await;
         }
-        let bucket = catalog.directory().bucket(request.name.as_str()).unwrap();
+        let bucket = catalog.registry().bucket(request.name.as_str()).unwrap();
         drop(catalog);
         test(TestCluster { cluster: Arc::clone(&cluster), bucket }).await;
         world.shut_down();
@@ -252,7 +252,7 @@ fn version_keeps_parts_uploaded_through_a_previously_skewed_node() {
     with_bucket(7, 3, |harness| async move {
         let versioned = harness
             .catalog(2)
-            .directory()
+            .registry()
             .set_versioning(&harness.bucket, Versioning::Enabled)
             .await;
         let harness = TestCluster { bucket: versioned.unwrap(), ..harness };
@@ -406,7 +406,7 @@ fn noncurrent_version_keeps_data_rewritten_by_a_late_transition() {
     with_bucket(11, 6, |harness| async move {
         let versioned = harness
             .catalog(2)
-            .directory()
+            .registry()
             .set_versioning(&harness.bucket, Versioning::Enabled)
             .await;
         let harness = TestCluster { bucket: versioned.unwrap(), ..harness };
@@ -431,11 +431,11 @@ fn quota_rejects_writes_on_all_nodes_until_an_object_is_deleted() {
         harness.put_all().await;
         let limit = KEYS as u64;
         let quota = SettingsChange::Quota(Quota { bytes: None, objects: Some(limit) });
-        harness.catalog(2).directory().change_settings(&harness.bucket, quota).await.unwrap();
+        harness.catalog(2).registry().change_settings(&harness.bucket, quota).await.unwrap();
         harness.sleep_until(Duration::from_secs(60)).await;
         let put = |node| {
             let catalog = harness.catalog(node);
-            let bucket = catalog.directory().bucket("tests").unwrap();
+            let bucket = catalog.registry().bucket("tests").unwrap();
             async move {
                 let mut body = ReadyBody::new("body");
                 let (new, always) = (NewObject::default(), WriteCondition::Always);

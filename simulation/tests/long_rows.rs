@@ -41,7 +41,7 @@ impl TestCluster {
         let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
         world.nodes().into_iter().for_each(|node| cluster.start(node));
         cluster.init().await.unwrap();
-        let registry = cluster.node(World::node_id(1)).unwrap().directory.clone();
+        let registry = cluster.node(World::node_id(1)).unwrap().registry().clone();
         let (name, owner) = (BUCKET.parse().unwrap(), OwnerId("o".to_owned()));
         let request =
             CreateBucket { n: Some(REPLICAS), ..CreateBucket::new(name, owner, Level::Eventual) };

@@ -123,7 +123,7 @@ impl TestCluster {
         harness.sleep(5).await;
         let request = CreateBucket::new(BUCKET.parse().unwrap(), OwnerId("o".into()), setup.level);
         let request = CreateBucket { n: Some(setup.n), ..request };
-        harness.node().directory.create_bucket(request).await.unwrap();
+        harness.node().registry().create_bucket(request).await.unwrap();
         for number in 0..setup.objects {
             harness.put(number, 0).await;
         }
@@ -140,7 +140,7 @@ impl TestCluster {
     }
 
     fn bucket(&self) -> Arc<BucketRecord> {
-        self.node().directory.bucket(BUCKET).unwrap()
+        self.node().registry().bucket(BUCKET).unwrap()
     }
 
     async fn sleep(&self, seconds: u64) {
@@ -406,7 +406,7 @@ fn noncurrent_versions_keep_their_pack_alive_and_are_repacked() {
         harness.pack().await;
         harness
             .node()
-            .directory
+            .registry()
             .set_versioning(&harness.bucket(), Versioning::Enabled)
             .await
             .unwrap();
@@ -562,7 +562,7 @@ fn each_range_re_encodes_its_own_members_of_a_pack() {
 fn bucket_that_is_no_longer_strong_is_unpacked_instead_of_repacked() {
     run(Setup { objects: 32, ..SMALL }, async |harness| {
         harness.pack().await;
-        harness.node().directory.set_level(&harness.bucket(), Level::Quorum).await.unwrap();
+        harness.node().registry().set_level(&harness.bucket(), Level::Quorum).await.unwrap();
         harness.delete(0..16).await;
         harness.wait_for(FREED).await;
         harness.assert_unpacked().await;
@@ -574,7 +574,7 @@ fn packs_of_a_deleted_bucket_are_freed() {
     run(Setup { purge_lag_seconds: 3_600, ..SMALL }, async |harness| {
         harness.pack().await;
         harness.delete(0..16).await;
-        harness.node().directory.delete_bucket(&harness.bucket()).await.unwrap();
+        harness.node().registry().delete_bucket(&harness.bucket()).await.unwrap();
         harness.wait_for_space(0, 0).await;
         let is_empty =
             |node| harness.cluster.rows(node).keys().all(|(it, _)| *it != Family::Unrefs);

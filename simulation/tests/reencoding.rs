@@ -55,7 +55,7 @@ impl TestCluster {
         for level in LEVELS {
             let name = level.to_string();
             let request = CreateBucket::new(name.parse().unwrap(), OwnerId("o".to_owned()), level);
-            let registry = harness.node().directory.clone();
+            let registry = harness.node().registry().clone();
             while registry.create_bucket(request.clone()).await.is_err()
                 && registry.bucket(&name).is_none()
             {
@@ -71,7 +71,7 @@ impl TestCluster {
     }
 
     fn bucket(&self, level: Level) -> Arc<BucketRecord> {
-        self.node().directory.bucket(&level.to_string()).unwrap()
+        self.node().registry().bucket(&level.to_string()).unwrap()
     }
 
     /// Sleeps, and then restarts the nodes that have crashed.

@@ -50,7 +50,7 @@ impl BodySource for FencingBody {
     }
 
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
-        self.fencing_node.seams.clock.sleep(Duration::from_millis(10)).await;
+        self.fencing_node.environment().clock.sleep(Duration::from_millis(10)).await;
         let all: Vec<Partition> = (0..PARTITIONS).map(Partition).collect();
         let repair = &self.fencing_node.repair;
         repair.fence_own(&all, repair.present()).await.unwrap();
@@ -91,8 +91,8 @@ impl TestCluster {
     async fn create_bucket(&self, name: &str, level: Level) {
         let (catalog, owner) = (self.node(1).catalog.clone(), OwnerId("o".to_owned()));
         let request = CreateBucket::new(name.parse().unwrap(), owner, level);
-        while catalog.directory().create_bucket(request.clone()).await.is_err()
-            && catalog.directory().bucket(name).is_none()
+        while catalog.registry().create_bucket(request.clone()).await.is_err()
+            && catalog.registry().bucket(name).is_none()
         {
             self.sleep(1).await;
         }
@@ -111,7 +111,7 @@ impl TestCluster {
     }
 
     fn bucket(&self, number: u8) -> Arc<BucketRecord> {
-        self.node(number).directory.bucket(BUCKET).unwrap()
+        self.node(number).registry().bucket(BUCKET).unwrap()
     }
 
     async fn put(&self, via: u8, number: u32) {
@@ -176,7 +176,7 @@ impl TestCluster {
 
     async fn summary(&self) -> RedundancySummary {
         let node = self.node(1);
-        let now = node.seams.clock.wall().0;
+        let now = node.environment().clock.wall().0;
         self.inventory(OperatorCommand::Tell).await.summary(now, node.repair.settings().fresh())
     }
 
@@ -234,7 +234,7 @@ impl TestCluster {
 
     /// Repairs all partitions and returns the time until they were verified in sync, in seconds.
     async fn repair_all(&self) -> u64 {
-        let now = self.node(1).coordinator.site().now();
+        let now = self.node(1).coordinator.context().now();
         self.inventory(OperatorCommand::Start { partition: None, since: now }).await;
         for second in 0..120 {
             let inventory = self.inventory(OperatorCommand::Tell).await;
@@ -654,7 +654,7 @@ fn old_disk_restored_during_a_repair_round_resurrects_nothing() {
 
         for moment in (0..200).step_by(5) {
             harness.sleep(2).await;
-            let since = harness.node(1).coordinator.site().now();
+            let since = harness.node(1).coordinator.context().now();
             harness.inventory(OperatorCommand::Start { partition: None, since }).await;
             harness.cluster.world().time().sleep(Duration::from_millis(moment)).await;
             harness.cluster.put_back(TestCluster::id(3), old.clone());
@@ -978,7 +978,7 @@ fn client_disconnects_do_not_grow_causal_contexts() {
         put(0, KvBase::Anything).await.unwrap();
 
         for number in 1..=5 {
-            let (world, clock) = (harness.cluster.world(), &*node.seams.clock);
+            let (world, clock) = (harness.cluster.world(), &*node.environment().clock);
             world.slow_disk(TestCluster::id(1), Duration::from_millis(200));
             let disconnect_at = deadline_in(clock, Duration::from_millis(100));
             let response = timeout_at(clock, disconnect_at, put(number, KvBase::Anything)).await;
@@ -998,7 +998,7 @@ fn client_disconnects_do_not_grow_causal_contexts() {
 /// correct clock.
 async fn recently_in_sync(harness: &TestCluster) -> bool {
     let partitions = harness.inventory(OperatorCommand::Tell).await.partitions;
-    let now = harness.node(2).seams.clock.wall().0;
+    let now = harness.node(2).environment().clock.wall().0;
     let is_fresh = |at: HybridTime| at.millis().abs_diff(now) < 30_000;
     partitions.iter().all(|partition| partition.fully_proven_at.is_some_and(is_fresh))
 }
@@ -1188,7 +1188,7 @@ fn wiped_gateway_does_not_vote_until_it_knows_all_buckets() {
             harness.cluster.start(TestCluster::id(1));
             harness.poll_until("the node votes again", || harness.has_vote(3)).await;
 
-            assert!(harness.node(3).directory.bucket(&name).is_some(), "{name}");
+            assert!(harness.node(3).registry().bucket(&name).is_some(), "{name}");
         }
         harness.shut_down();
     })
@@ -1336,7 +1336,7 @@ fn node_with_corrupt_values_still_serves_reads_and_writes() {
         corrupt_values(&harness, 2);
         harness.cluster.start(TestCluster::id(2));
         let node = || harness.cluster.node(TestCluster::id(2));
-        let serves = || node().is_some_and(|node| node.directory.unready().is_none());
+        let serves = || node().is_some_and(|node| node.registry().unready().is_none());
         harness.wait_until(60, "the node serves clients", serves).await;
 
         let (catalog, bucket) = (harness.node(2).catalog.clone(), harness.bucket(2));

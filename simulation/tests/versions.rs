@@ -146,11 +146,11 @@ fn with_versions<F: Future<Output = ()>>(seed: u64, test: impl FnOnce(Arc<TestCl
         let (name, owner) = ("tests".parse().unwrap(), OwnerId("o".to_owned()));
         let request = CreateBucket::new(name, owner, Level::Strong);
         let name = request.name.clone();
-        while first.directory.create_bucket(request.clone()).await.is_err() {
+        while first.registry().create_bucket(request.clone()).await.is_err() {
             world.time().sleep(Duration::from_millis(200)).await;
         }
-        let bucket = first.directory.bucket(name.as_str()).unwrap();
-        let bucket = first.directory.set_versioning(&bucket, Versioning::Enabled).await.unwrap();
+        let bucket = first.registry().bucket(name.as_str()).unwrap();
+        let bucket = first.registry().set_versioning(&bucket, Versioning::Enabled).await.unwrap();
         drop(first);
         test(Arc::new(TestCluster { cluster: Arc::clone(&cluster), bucket })).await;
         world.shut_down();
@@ -234,7 +234,7 @@ fn newest_remaining_version_becomes_current() {
         }
         assert_eq!(harness.check_listing().await.len(), 0);
         assert_eq!(harness.size(0, "k", None).await, None);
-        harness.node(0).directory.delete_bucket(&harness.bucket).await.unwrap();
+        harness.node(0).registry().delete_bucket(&harness.bucket).await.unwrap();
     });
 }
 
@@ -454,19 +454,19 @@ fn while_versioning_is_suspended_there_is_one_version_without_an_id() {
     with_versions(6, |harness| async move {
         let retained = harness.put(0, "k", 100).await.unwrap();
         let (catalog, bucket) = (harness.node(0).catalog.clone(), &harness.bucket);
-        let suspended = catalog.directory().set_versioning(bucket, Versioning::Suspended).await;
+        let suspended = catalog.registry().set_versioning(bucket, Versioning::Suspended).await;
         // This request uses the stale bucket settings, so it is rejected and retried.
         assert_eq!(harness.put(1, "k", 200).await.unwrap(), VersionId::Null);
         assert_eq!(harness.put(2, "k", 300).await.unwrap(), VersionId::Null);
         let bucket = suspended.unwrap();
         assert_eq!(harness.check_listing().await.len(), 2);
 
-        harness.node(0).directory.set_versioning(&bucket, Versioning::Enabled).await.unwrap();
+        harness.node(0).registry().set_versioning(&bucket, Versioning::Enabled).await.unwrap();
         let newer = harness.put(1, "k", 400).await.unwrap();
         assert_eq!(harness.check_listing().await.len(), 3);
         assert_eq!(harness.size(0, "k", Some(VersionId::Null)).await, Some(300));
 
-        harness.node(0).directory.set_versioning(&bucket, Versioning::Suspended).await.unwrap();
+        harness.node(0).registry().set_versioning(&bucket, Versioning::Suspended).await.unwrap();
         assert_eq!(harness.put(1, "k", 500).await.unwrap(), VersionId::Null);
         harness.sleep(Duration::from_secs(3 * 3_600)).await;
         assert_eq!(harness.size(0, "k", Some(VersionId::Null)).await, Some(500));
@@ -507,7 +507,7 @@ fn lifecycle_expiry_fails_if_the_version_changed_since_evaluation() {
         assert_eq!(harness.check_listing().await.len(), 1);
 
         // Case 2: a new object has the same `null` version ID as the delete marker.
-        catalog.directory().set_versioning(&harness.bucket, Versioning::Suspended).await.unwrap();
+        catalog.registry().set_versioning(&harness.bucket, Versioning::Suspended).await.unwrap();
         catalog
             .delete_object(&harness.bucket, &key("anew"), DeletionRequest::default())
             .await
@@ -519,7 +519,7 @@ fn lifecycle_expiry_fails_if_the_version_changed_since_evaluation() {
         assert_eq!(harness.size(2, "anew", None).await, Some(100));
 
         // Case 3: a delete marker first hides a version and later does not.
-        catalog.directory().set_versioning(&harness.bucket, Versioning::Enabled).await.unwrap();
+        catalog.registry().set_versioning(&harness.bucket, Versioning::Enabled).await.unwrap();
         catalog
             .delete_object(&harness.bucket, &key("anew"), DeletionRequest::default())
             .await
@@ -540,14 +540,13 @@ fn metadata_updates_create_no_version_that_shares_data() {
         let catalog = harness.node(0).catalog.clone();
         let (name, owner) = ("young".parse().unwrap(), OwnerId("o".to_owned()));
         let request = CreateBucket::new(name, owner, Level::Strong);
-        let before = catalog.directory().create_bucket(request).await.unwrap();
+        let before = catalog.registry().create_bucket(request).await.unwrap();
         let mut body = ReadyBody::new(vec![7; SIZES[2]]);
         catalog
             .put_object(&before, key("k"), NewObject::default(), WriteCondition::Always, &mut body)
             .await
             .unwrap();
-        let bucket =
-            catalog.directory().set_versioning(&before, Versioning::Enabled).await.unwrap();
+        let bucket = catalog.registry().set_versioning(&before, Versioning::Enabled).await.unwrap();
 
         // Uses the old bucket settings, as a gateway that missed the change would.
         let tags = Tags::new([("a".into(), "b".into())], 10).unwrap();

@@ -70,7 +70,7 @@ impl Compactor {
                 }
             }
         }
-        Some(NextStep::after(pause).telling(&outcome))
+        Some(NextStep::after(pause).with_error_of(&outcome))
     }
 
     /// Runs one compaction step and returns the pause before the next step.
@@ -102,7 +102,7 @@ impl Compactor {
 /// Returns an error if the free space cannot be measured.
 pub(super) async fn node_used_percent(context: &BlobContext) -> Result<u64, StoreError> {
     let segments = context.segments.clone();
-    let space = blocking(&context.coordinator.site().tasks, move || segments.space()).await;
+    let space = blocking(&context.coordinator.context().tasks, move || segments.space()).await;
     let disk_percent = used_percent(space.unwrap_or(Err(StoreError::Stopping))?);
     let capacity = context.segments.capacity_use();
     Ok(disk_percent.max(capacity.map_or(0, |it| it.held.saturating_mul(100) / it.most.max(1))))

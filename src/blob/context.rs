@@ -66,11 +66,11 @@ impl BlobContext {
     }
 
     pub(super) fn local_node(&self) -> NodeId {
-        self.coordinator.site().node
+        self.coordinator.context().node
     }
 
     pub(super) fn clock(&self) -> Arc<dyn Clock> {
-        Arc::clone(&self.coordinator.site().clock)
+        Arc::clone(&self.coordinator.context().clock)
     }
 
     pub(super) fn plan(&self, routing: &[u8], n: usize) -> Result<ReplicaPlan, BlobError> {

@@ -160,7 +160,7 @@ impl DiskRecovery {
                 }
             }
         }
-        NextStep::after(pause).telling(&outcome)
+        NextStep::after(pause).with_error_of(&outcome)
     }
 
     /// Processes the next extents of a disk, or ends the pass. Returns the pause before the next

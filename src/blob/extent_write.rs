@@ -229,7 +229,7 @@ impl ExtentWrite {
         &mut self,
         piece: &(dyn Fn(&Lane) -> Option<Piece> + Sync),
     ) -> Result<(), BlobError> {
-        let clock = Arc::clone(&self.context.coordinator.site().clock);
+        let clock = Arc::clone(&self.context.coordinator.context().clock);
         let mut healthy = Vec::with_capacity(self.lanes.len());
         let mut waiting: VecDeque<Lane> = std::mem::take(&mut self.lanes).into();
         let mut deadline = None;
@@ -270,7 +270,7 @@ impl ExtentWrite {
     /// the number of other lanes. If those lanes form a quorum, the call does not wait for an
     /// unresponsive node.
     async fn wait_for(&self, lane: &Lane, piece: Piece, until: Monotonic, others: usize) -> bool {
-        let clock = &*self.context.coordinator.site().clock;
+        let clock = &*self.context.coordinator.context().clock;
         let transport = self.context.coordinator.transport();
         let can_spare = others >= self.needed;
         let mut sending = std::pin::pin!(lane.queue.send(piece));
@@ -296,7 +296,7 @@ impl ExtentWrite {
         let mut outcomes: FuturesUnordered<BoxFuture<'static, LaneOutcome>> =
             std::mem::take(&mut self.lanes).into_iter().map(lane_outcome).collect();
         let mut missed = self.plan.owners.clone();
-        let clock = Arc::clone(&self.context.coordinator.site().clock);
+        let clock = Arc::clone(&self.context.coordinator.context().clock);
         let (mut seal_count, mut until) = (0, None);
         while seal_count < self.wanted {
             let next = match until {
@@ -349,7 +349,7 @@ impl ExtentWrite {
             context.coordinator.record_missed(partition, &missed);
             return;
         }
-        let tasks = Arc::clone(&context.coordinator.site().tasks);
+        let tasks = Arc::clone(&context.coordinator.context().tasks);
         let rest = async move {
             while let Some((replica, outcome)) = outcomes.next().await {
                 if outcome.is_ok() {
@@ -381,7 +381,7 @@ impl Placement {
     /// Generates an id whose `n` replicas all appear to be up or, failing that, the id with the
     /// fewest replicas down.
     pub(super) fn new(context: &BlobContext, n: usize, level: Level) -> Result<Self, BlobError> {
-        let entropy = &context.coordinator.site().entropy;
+        let entropy = &context.coordinator.context().entropy;
         let mut best: Option<Self> = None;
         for _ in 0..ID_ATTEMPTS_MAX {
             let id = ExtentId::from_bytes(entropy.next_id());

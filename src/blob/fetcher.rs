@@ -215,7 +215,7 @@ impl ExtentFetcher {
         if let Err(error) = &fetched {
             log::error!(%error, "failed to process the fetch queue");
         }
-        self.when_queued().telling(&fetched)
+        self.when_queued().with_error_of(&fetched)
     }
 
     /// Makes one pass over the fetch queue, starting with the least redundant partitions.
@@ -387,7 +387,7 @@ impl ExtentFetcher {
         backoffs: &Backoffs,
         next_backoffs: &mut Backoffs,
     ) -> Result<(), ReplicationError> {
-        let clock = &*self.context.coordinator.site().clock;
+        let clock = &*self.context.coordinator.context().clock;
         let mut due = due.into_iter();
         let mut in_flight = FuturesUnordered::new();
         loop {
@@ -412,7 +412,7 @@ impl ExtentFetcher {
 
     /// Fetches one extent and then pauses to limit the impact on clients.
     async fn fetch_throttled(&self, entry: &FetchEntry) -> Result<FetchOutcome, ReplicationError> {
-        let clock = &*self.context.coordinator.site().clock;
+        let clock = &*self.context.coordinator.context().clock;
         let (started, deadline) = (clock.monotonic(), deadline_in(clock, FETCH_TIMEOUT));
         let fetched = timeout_at(clock, deadline, self.fetch(entry)).await;
         let fetched = match fetched {

@@ -73,7 +73,7 @@ impl<'a> ExtentHandoff<'a> {
         let sealed = sealed.map_err(|error| error.to_string())?;
         let header = encode_message(&BlobRequest::Put { extent });
         let header = header.map_err(|error| error.to_string())?;
-        let clock = &*self.context.coordinator.site().clock;
+        let clock = &*self.context.coordinator.context().clock;
         let deadline = deadline_in(clock, STALL_MAX);
         let opened = self
             .context
@@ -132,7 +132,7 @@ impl<'a> ExtentHandoff<'a> {
         header: PieceHeader,
         payload: Bytes,
     ) -> Result<(), String> {
-        let clock = &*self.context.coordinator.site().clock;
+        let clock = &*self.context.coordinator.context().clock;
         let sent = stream.sender.send_both(header.encode(), payload);
         match timeout_at(clock, deadline_in(clock, STALL_MAX * 6), sent).await {
             Some(sent) => sent.map_err(|error| error.to_string()),
@@ -181,7 +181,7 @@ impl<'a> ExtentHandoff<'a> {
             record,
             BlockedOperation::Handoff,
         );
-        let now = self.context.coordinator.site().clock.monotonic();
+        let now = self.context.coordinator.context().clock.monotonic();
         self.context.hook.stranded.may_drop_fragment(id, now)
     }
 }

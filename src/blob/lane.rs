@@ -117,7 +117,7 @@ impl Lane {
             // The send fails if the writer was dropped. The lane ends in either case.
             drop(outcome_sender.send(result));
         };
-        context.coordinator.site().tasks.spawn_bulk("extent lane", task.boxed()).detach();
+        context.coordinator.context().tasks.spawn_bulk("extent lane", task.boxed()).detach();
         Self { node, hinted_for, fragment, queue, outcome }
     }
 
@@ -171,7 +171,7 @@ async fn remote_lane(
 ) -> Result<(), LaneError> {
     let failed = |error: &dyn std::fmt::Display| LaneError::Failed(error.to_string());
     let header = encode_message(&BlobRequest::Put { extent }).map_err(|error| failed(&error))?;
-    let site = context.coordinator.site();
+    let site = context.coordinator.context();
     let deadline = deadline_in(&*site.clock, STALL_MAX);
     let transport = context.coordinator.transport();
     let mut stream = transport

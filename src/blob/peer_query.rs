@@ -19,7 +19,7 @@ pub(super) async fn node_has_extent(
     }
     let request = encode_message(&BlobRequest::Holds { extent });
     let message = Message::from(request.map_err(|error| error.to_string())?);
-    let deadline = deadline_in(&*context.coordinator.site().clock, STALL_MAX);
+    let deadline = deadline_in(&*context.coordinator.context().clock, STALL_MAX);
     let transport = context.coordinator.transport();
     let response = transport.call(node, BLOB_SERVICE, message, deadline).await;
     let response = response.map_err(|error| error.to_string())?;
@@ -40,7 +40,7 @@ pub(super) async fn query_fragment(
     }
     let request = encode_message(&BlobRequest::Which { extent, rival });
     let request = Message::from(request.map_err(|error| error.to_string())?);
-    let deadline = deadline_in(&*context.coordinator.site().clock, STALL_MAX);
+    let deadline = deadline_in(&*context.coordinator.context().clock, STALL_MAX);
     let transport = context.coordinator.transport();
     let response = transport.call(node, BLOB_SERVICE, request, deadline).await;
     let response = response.map_err(|error| error.to_string())?;

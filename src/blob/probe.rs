@@ -229,7 +229,7 @@ impl ExtentProber {
             return self.local_states(extents.to_vec()).await;
         }
         let request = encode_message(&BlobRequest::Probe { extents: extents.to_vec() }).ok()?;
-        let deadline = deadline_in(&*self.context.coordinator.site().clock, STALL_MAX);
+        let deadline = deadline_in(&*self.context.coordinator.context().clock, STALL_MAX);
         let transport = self.context.coordinator.transport();
         let response = transport.call(node, BLOB_SERVICE, Message::from(request), deadline).await;
         match decode_message(&response.ok()?.body).ok()? {
@@ -260,7 +260,7 @@ impl ExtentProber {
         let prober = self.clone();
         let look_up =
             move || extents.into_iter().map(|extent| prober.local_state(extent)).collect();
-        blocking(&self.context.coordinator.site().tasks, look_up).await
+        blocking(&self.context.coordinator.context().tasks, look_up).await
     }
 
     fn local_state(&self, extent: ExtentId) -> LocalState {

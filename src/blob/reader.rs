@@ -75,7 +75,7 @@ impl BlobReader {
             extent,
             routing: Bytes::copy_from_slice(extent.id.as_bytes()),
         });
-        let now = self.context.coordinator.site().clock.monotonic();
+        let now = self.context.coordinator.context().clock.monotonic();
         self.hot.read(extents, &range, now, || self.read_placed(placed.collect(), n, range.clone()))
     }
 
@@ -90,7 +90,7 @@ impl BlobReader {
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
         let read = || self.read_placed(vec![PlacedExtent { extent, routing }], n, range.clone());
-        self.hot.read(&[extent], &range, self.context.coordinator.site().clock.monotonic(), read)
+        self.hot.read(&[extent], &range, self.context.coordinator.context().clock.monotonic(), read)
     }
 
     /// Reads `range` of a body that consists of `extents`, from the page cache for as long as
@@ -114,7 +114,7 @@ impl BlobReader {
         n: usize,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
-        let clock = Arc::clone(&self.context.coordinator.site().clock);
+        let clock = Arc::clone(&self.context.coordinator.context().clock);
         let bytes = range.end.saturating_sub(range.start);
         let (chunk_sender, chunks) = download_channel(&self.read_ahead, clock, bytes);
         let reader = self.clone();
@@ -124,7 +124,7 @@ impl BlobReader {
             };
             chunk_sender.fill(read).await;
         };
-        let tasks = &self.context.coordinator.site().tasks;
+        let tasks = &self.context.coordinator.context().tasks;
         let handle = match is_bulk(Some(bytes)) {
             true => tasks.spawn_bulk("extent reader", task.boxed()),
             false => tasks.spawn("extent reader", task.boxed()),
@@ -228,7 +228,7 @@ impl BlobReader {
         sink: &mut Sink<'_>,
         local_timeout: Option<Duration>,
     ) -> Result<DeliveryOutcome, SourceError> {
-        let clock = &*self.context.coordinator.site().clock;
+        let clock = &*self.context.coordinator.context().clock;
         while let Some(first) = progress.next() {
             // Each disk read fetches only a few chunks, which bounds memory use.
             let batch = READ_BATCH_CHUNKS.min(progress.last + 1 - first);
@@ -284,7 +284,7 @@ impl BlobReader {
         let credit = credit_limit(first, &(first..end), sink).await;
         let request = BlobRequest::Get { extent, first, last, room: credit, routing };
         let header = encode_message(&request).map_err(|error| error.to_string())?;
-        let clock = &*self.context.coordinator.site().clock;
+        let clock = &*self.context.coordinator.context().clock;
         let deadline = deadline_in(clock, STALL_MAX);
         let (transport, bytes) = (self.context.coordinator.transport(), progress.remaining_bytes());
         let opened = transport.open_for(bytes, peer, BLOB_SERVICE, header.into(), deadline).await;

@@ -116,7 +116,7 @@ impl ExtentRegistrar {
         let registered = self.register_pending().await;
         if let Err(error) = &registered {
             log::debug!(%error, "extent registration failed; will retry");
-            return NextStep::after(RETRY_DELAY).telling(&registered);
+            return NextStep::after(RETRY_DELAY).with_error_of(&registered);
         }
         self.when_sealed()
     }
@@ -322,7 +322,7 @@ impl ExtentRegistrar {
             }
             registrar.state.row_checks.lock().remove(&extent);
         };
-        self.context.coordinator.site().tasks.spawn("missing extent", work.boxed()).detach();
+        self.context.coordinator.context().tasks.spawn("missing extent", work.boxed()).detach();
     }
 
     /// Queues a fetch for a missing extent that has a live row and is not yet queued.
@@ -365,7 +365,7 @@ impl ExtentRegistrar {
                 registrar.context.hook.clear_suspect(extent);
             }
         };
-        self.context.coordinator.site().tasks.spawn("doubted extent", Box::pin(work)).detach();
+        self.context.coordinator.context().tasks.spawn("doubted extent", Box::pin(work)).detach();
     }
 
     async fn queue_suspect(&self, extent: ExtentId) -> Result<(), ReplicationError> {

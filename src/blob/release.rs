@@ -28,7 +28,7 @@ pub(super) async fn free_extent(
     let tombstone = ExtentRow::gone(extent.length, replication_factor, Some(object.clone()));
     let record =
         encode_format(&tombstone).map_err(|error| ReplicationError::Damaged(error.to_string()))?;
-    let begun = context.coordinator.site().now();
+    let begun = context.coordinator.context().now();
     let (record, inline, n) = (record.into(), Bytes::new(), extent.owners(n));
     let write = NewWrite { record, inline, n, level: Level::Strict, begun };
     context.coordinator.write(row, write).await.map(drop)
@@ -57,5 +57,5 @@ pub(super) fn discard_extents(
             }
         }
     };
-    context.coordinator.site().tasks.spawn("given up extents", work.boxed()).detach();
+    context.coordinator.context().tasks.spawn("given up extents", work.boxed()).detach();
 }

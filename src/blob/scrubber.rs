@@ -95,7 +95,7 @@ impl Scrubber {
         let scrubbed = self.scrub_round(interval).await;
         if let Err(error) = &scrubbed {
             log::error!(%error, "scrub round failed");
-            return NextStep::after(RETRY_DELAY.min(interval)).telling(&scrubbed);
+            return NextStep::after(RETRY_DELAY.min(interval)).with_error_of(&scrubbed);
         }
         ROUNDS.inc();
         let spent = clock.monotonic().since(started);

@@ -253,7 +253,7 @@ impl Blobs {
 
     /// Records the result of a reference check for a stranded extent.
     pub fn record_reference(&self, extent: ExtentId, reference: Reference) {
-        let now = self.coordinator.site().clock.monotonic();
+        let now = self.coordinator.context().clock.monotonic();
         self.stranded().record_reference(extent, reference, now, |blocked, row, partition| {
             match blocked {
                 BlockedOperation::Fetch => {

@@ -110,7 +110,7 @@ pub(super) async fn put_small_body(
         }
         PlaceBy::Object => {
             let plan = context.plan_at(&params.object.routing, params.n, params.level)?;
-            let id = ExtentId::from_bytes(context.coordinator.site().entropy.next_id());
+            let id = ExtentId::from_bytes(context.coordinator.context().entropy.next_id());
             (id, params.object.routing.clone(), plan)
         }
     };
@@ -129,7 +129,7 @@ pub(super) async fn put_small_body(
     }
     // Each pending message to a slow replica retains the whole body, so `late_permits` limits the
     // number of writes that continue in the background.
-    write.go_on_behind(late_permits);
+    write.continue_in_background(late_permits);
     Ok(ExtentRef { id, length, code: None })
 }
 
@@ -159,7 +159,7 @@ async fn send_small_body(
 ) -> Result<(), LaneError> {
     let failed = |reason: String| LaneError::Failed(reason);
     let header = encode_message(&request).map_err(|error| failed(error.to_string()))?;
-    let site = context.coordinator.site();
+    let site = context.coordinator.context();
     let deadline = deadline_in(&*site.clock, STALL_MAX * 2);
     let message = Message { body: header.into(), attachment: body };
     let response = context

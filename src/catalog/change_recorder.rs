@@ -111,7 +111,7 @@ impl Catalog {
             is_versioned: bucket.is_versioned(),
             key: key.clone(),
             context: self.context.clone().unwrap_or_default(),
-            times: (floor, self.coordinator.site().clock.wall()),
+            times: (floor, self.coordinator.context().clock.wall()),
             overflowing: self.outbox.overflowing.load_full(),
             dropped: Mutex::default(),
             stamper: self.change_stamper(bucket, floor),

@@ -39,7 +39,7 @@ impl Catalog {
         time: HybridTime,
     ) -> Option<ChangeStamper> {
         is_replicated(bucket).then(|| {
-            let [a, b, c, d, ..] = self.coordinator.site().entropy.next_u64().to_le_bytes();
+            let [a, b, c, d, ..] = self.coordinator.context().entropy.next_u64().to_le_bytes();
             let salt = u32::from_le_bytes([a, b, c, d]);
             ChangeStamper { floor: ChangeStamp { term: term_of(bucket), time, salt } }
         })

@@ -151,7 +151,7 @@ pub(super) fn storage_members(coordinator: &Coordinator) -> Result<Vec<NodeId>, 
 }
 
 fn seems_down(coordinator: &Coordinator, node: NodeId) -> bool {
-    node != coordinator.site().node && coordinator.peers().liveness(node) == Liveness::Down
+    node != coordinator.context().node && coordinator.peers().liveness(node) == Liveness::Down
 }
 
 /// Sends a request to another node.
@@ -166,7 +166,7 @@ pub(super) async fn send_key_request(
     }
     let failed = |error: &dyn std::error::Error| KeyCallError::Failed(error.to_string());
     let request = Message::from(encode_message(request).map_err(|error| failed(&error))?);
-    let deadline = deadline_in(&*coordinator.site().clock, timeout);
+    let deadline = deadline_in(&*coordinator.context().clock, timeout);
     match coordinator.transport().call(peer, REGISTRY_SERVICE, request, deadline).await {
         Ok(reply) => {
             decode_message::<KeyReply>(&reply.body).map_err(|error| failed(&error))?.into_result()

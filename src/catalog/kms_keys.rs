@@ -153,7 +153,7 @@ pub(super) struct KmsClient<'a> {
 
 impl KmsClient<'_> {
     fn monotonic_now(&self) -> Monotonic {
-        self.coordinator.site().clock.monotonic()
+        self.coordinator.context().clock.monotonic()
     }
 
     /// Returns the intermediate key for new objects under the named Vault key.
@@ -176,7 +176,7 @@ impl KmsClient<'_> {
     }
 
     async fn generate_intermediate_key(&self, name: &KeyName) -> Result<IntermediateKey, KmsError> {
-        let entropy = &self.coordinator.site().entropy;
+        let entropy = &self.coordinator.context().entropy;
         let mut secret = [0; 32];
         secret[..16].copy_from_slice(&entropy.next_id());
         secret[16..].copy_from_slice(&entropy.next_id());
@@ -260,7 +260,7 @@ impl KmsClient<'_> {
         }
         let (name, encrypted) = ciphertext.clone();
         let request = KeyRequest::ShareVaultKey { name, encrypted };
-        let me = self.coordinator.site().node;
+        let me = self.coordinator.context().node;
         let peers = storage_members(self.coordinator).ok()?.into_iter().filter(|node| *node != me);
         let mut replies: FuturesUnordered<_> = peers
             .map(|peer| send_key_request(self.coordinator, peer, &request, SHARE_TIMEOUT))

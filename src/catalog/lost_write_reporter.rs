@@ -36,7 +36,7 @@ impl Catalog {
     pub(super) fn lost_write_worker(&self) -> Worker {
         let step: Step<(Self, Monotonic)> =
             |(catalog, swept_at)| catalog.report_and_sweep(swept_at).map(Some).boxed();
-        let state = (self.clone(), self.coordinator.site().clock.monotonic());
+        let state = (self.clone(), self.coordinator.context().clock.monotonic());
         Worker::new("lost writes", NextStep::after(REPORT_INTERVAL), state, step)
     }
 
@@ -45,7 +45,7 @@ impl Catalog {
         if let Err(error) = &result {
             log::debug!(%error, "reporting lost writes failed and will be retried");
         }
-        let now = self.coordinator.site().clock.monotonic();
+        let now = self.coordinator.context().clock.monotonic();
         if now.since(*swept_at) >= SWEEP_INTERVAL {
             *swept_at = now;
             if let Err(error) = self.lost_writes.sweep().await {
@@ -56,7 +56,7 @@ impl Catalog {
         let pending = result.as_ref().map_or(0, |pending| *pending);
         let pages = u32::try_from(1 + pending / BATCH_ROWS).unwrap_or(u32::MAX);
         NextStep::after(REPORT_INTERVAL.saturating_mul(pages).min(REPORT_INTERVAL_MAX))
-            .telling(&result)
+            .with_error_of(&result)
     }
 
     /// Reports all pending entries. Returns the number that remain pending.
@@ -103,7 +103,7 @@ impl Catalog {
         let layout = self.coordinator.layout()?;
         let replica_set = ReplicaSet::of(&layout, conflict_row.row.partition(&layout));
         match replica_set.owners(usize::from(bucket.n)).first() {
-            Some(&first) if first == self.coordinator.site().node => {
+            Some(&first) if first == self.coordinator.context().node => {
                 LOST_WRITES.inc();
                 Ok(true)
             }
@@ -130,7 +130,7 @@ impl Catalog {
         row: &RowKey,
     ) -> Result<Vec<LostWrite>, CatalogError> {
         let (routing, sort) = (row.routing.clone(), row.sort.clone());
-        if replica == self.coordinator.site().node {
+        if replica == self.coordinator.context().node {
             return self.local_lost_writes(routing, sort);
         }
         match call_peer(&self.coordinator, replica, &CatalogRequest::Lost { routing, sort }).await?

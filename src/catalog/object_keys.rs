@@ -56,7 +56,7 @@ impl Catalog {
                 }
             }
         };
-        let entropy = &self.coordinator.site().entropy;
+        let entropy = &self.coordinator.context().entropy;
         let mut random = [0; 2 * SALT_BYTES];
         random[..SALT_BYTES].copy_from_slice(&entropy.next_id());
         random[SALT_BYTES..].copy_from_slice(&entropy.next_id());
@@ -84,7 +84,7 @@ impl Catalog {
     ) -> Result<Encryption, CatalogError> {
         let associated_data = associated_data(bucket, key);
         let data_key = master_key.secret.derive_key(seed, &associated_data)?;
-        let salt = Salt::new(self.coordinator.site().entropy.next_id());
+        let salt = Salt::new(self.coordinator.context().entropy.next_id());
         let wrapped = master_key.secret.wrap_key(&data_key, &associated_data, salt)?.into();
         let master_key_ref = MasterKeyRef::Cluster { generation: master_key.generation };
         Ok(Encryption {

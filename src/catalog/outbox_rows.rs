@@ -87,7 +87,7 @@ impl Catalog {
                 ..row_to_change(bucket, &row, started_at)
             };
             let outcome = self.coordinator.change_row(subject, build.clone()).await;
-            let is_late = self.coordinator.site().clock.monotonic() >= deadline;
+            let is_late = self.coordinator.context().clock.monotonic() >= deadline;
             match outcome {
                 Ok(ChangeOutcome::Written { record, served }) => {
                     recorder.count_dropped();
@@ -126,7 +126,7 @@ impl Catalog {
             let record = current.unwrap_or(&blank).clone().with_outbox(outbox, epoch);
             Ok(NewRow { record, inline: inline.clone() })
         };
-        let context = self.coordinator.site();
+        let context = self.coordinator.context();
         loop {
             let subject = row_to_change(bucket, row, context.now());
             match self.coordinator.annotate_row(subject, build.clone()).await {

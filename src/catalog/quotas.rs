@@ -68,7 +68,7 @@ impl Catalog {
         bucket: &BucketRecord,
         amount_needed: StorageAmount,
     ) -> Result<QuotaReservation, CatalogError> {
-        let clock = Arc::clone(&self.coordinator.site().clock);
+        let clock = Arc::clone(&self.coordinator.context().clock);
         let mut reservation =
             QuotaReservation { ledgers: Vec::new(), amount: amount_needed, clock };
         let quota = bucket.settings.quota;
@@ -104,7 +104,7 @@ impl Catalog {
             }
             fits
         };
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         let (arrived, queried_at) = (clock.monotonic(), ledger.estimate.lock().queried_at);
         match queried_at {
             None => self.recount(&scope, &ledger, (arrived, COUNT_AGE_MAX)).await,
@@ -112,7 +112,7 @@ impl Catalog {
                 let (catalog, scope, ledger) = (self.clone(), scope.clone(), Arc::clone(&ledger));
                 let recount =
                     async move { catalog.recount(&scope, &ledger, (arrived, COUNT_AGE_MAX)).await };
-                self.coordinator.site().tasks.spawn("ask for counts", recount.boxed()).detach();
+                self.coordinator.context().tasks.spawn("ask for counts", recount.boxed()).detach();
             }
             Some(_) => {}
         }
@@ -143,7 +143,7 @@ impl Catalog {
         if ledger.estimate.lock().queried_at.is_some_and(|queried_at| queried_at >= since) {
             return;
         }
-        let queried_at = self.coordinator.site().clock.monotonic();
+        let queried_at = self.coordinator.context().clock.monotonic();
         let buckets = match scope {
             QuotaScope::Bucket(id) => self.registry.bucket_by_id(*id).into_iter().collect(),
             QuotaScope::Owner(owner) => {
@@ -206,7 +206,7 @@ impl Catalog {
         age_max: Duration,
     ) -> Vec<(PendingCount, CountResult)> {
         let segments = counts.iter().map(|(keys, _)| keys.clone()).collect();
-        let counted = match node == self.coordinator.site().node {
+        let counted = match node == self.coordinator.context().node {
             true => Ok(self.usage_cache.count_local(&self.coordinator, segments, age_max).await),
             false => self.count_remote(node, segments, age_max).await,
         };

@@ -33,7 +33,7 @@ impl Catalog {
         bucket: &BucketRecord,
         segment: &ShardSegment,
     ) -> Vec<NodeId> {
-        let (me, peers) = (self.coordinator.site().node, self.coordinator.peers());
+        let (me, peers) = (self.coordinator.context().node, self.coordinator.peers());
         let is_up = |node: &NodeId| *node == me || peers.liveness(*node) == Liveness::Up;
         let replica_set = ReplicaSet::of(layout, segment.partition);
         replica_set.owners(usize::from(bucket.n)).iter().copied().filter(is_up).collect()

@@ -214,12 +214,12 @@ impl Catalog {
 
     /// Returns the deadline for retrying an operation that loses races.
     pub(super) fn retry_deadline(&self) -> Monotonic {
-        deadline_in(&*self.coordinator.site().clock, self.coordinator.patience().answer)
+        deadline_in(&*self.coordinator.context().clock, self.coordinator.patience().answer)
     }
 
     /// Sleeps for a short random time, so that competing requests can finish.
     pub(super) async fn back_off(&self) {
-        let context = self.coordinator.site();
+        let context = self.coordinator.context();
         let pause = Duration::from_millis(1 + context.entropy.below(BACKOFF_MILLIS_MAX));
         context.clock.sleep(pause).await;
     }
@@ -268,8 +268,13 @@ impl Catalog {
 
     /// Returns the registry of buckets and credentials.
     #[must_use]
-    pub const fn directory(&self) -> &Registry {
+    pub const fn registry(&self) -> &Registry {
         &self.registry
+    }
+
+    #[doc(hidden)]
+    pub const fn directory(&self) -> &Registry {
+        self.registry()
     }
 
     /// Returns the extent store.

@@ -132,7 +132,7 @@ impl Catalog {
         row: RowKey,
     ) -> Result<(), CatalogError> {
         let (n, era) = (usize::from(bucket.n), era_of(bucket.epoch));
-        let (begun, blank) = (self.coordinator.site().now(), R::blank(bucket));
+        let (begun, blank) = (self.coordinator.context().now(), R::blank(bucket));
         let subject =
             RowToChange { row: &row, n, era, begun, tombstone: blank.clone(), keeps_base: false };
         let build = move |_: Option<&R>, _: &Bytes| {

@@ -100,7 +100,7 @@ impl CountedKeys {
         while let Some(key) = from {
             let ShardSegment { partition, end, .. } = layout.segment_of_key(&self.routing, &key);
             let replica_set = ReplicaSet::of(&layout, partition);
-            if !replica_set.is_owner(coordinator.site().node, usize::from(self.n))
+            if !replica_set.is_owner(coordinator.context().node, usize::from(self.n))
                 || (coordinator.is_rebuilding(partition)
                     && !is_planted(Mutation::UsageFromIncompleteReplica))
             {
@@ -239,7 +239,7 @@ impl UsageCache {
         segments: Vec<CountedKeys>,
         age_max: Duration,
     ) -> Vec<CountResult> {
-        let clock = &*coordinator.site().clock;
+        let clock = &*coordinator.context().clock;
         let received_at = clock.monotonic();
         let with_slot = |keys| (self.of(&keys, received_at), keys);
         let slots: Vec<(Arc<CountSlot>, CountedKeys)> =
@@ -257,7 +257,7 @@ impl UsageCache {
             // The send fails if the request has stopped waiting.
             sender.send(()).ok();
         };
-        coordinator.site().tasks.spawn("count objects", count.boxed()).detach();
+        coordinator.context().tasks.spawn("count objects", count.boxed()).detach();
         timeout_at(clock, deadline_in(clock, COUNT_WAIT_MAX), receiver).await;
         let result = |(slot, keys): &(Arc<CountSlot>, CountedKeys)| {
             if !keys.are_local(coordinator) {
@@ -296,7 +296,7 @@ impl CountSlot {
         keys: &CountedKeys,
         (age_max, divisor): (Duration, u32),
     ) -> Result<(), CatalogError> {
-        let clock = &coordinator.site().clock;
+        let clock = &coordinator.context().clock;
         let _guard = self.counting.lock().await;
         let started_at = clock.monotonic();
         let is_fresh = |count: CachedCount| {
@@ -334,7 +334,7 @@ async fn count_rows(
         let add = move |sum: &mut StorageAmount, _: &[u8], record: &[u8]| *sum += count(record);
         objects += replica.fold_segment(table, segment, add).await?;
     }
-    let (mut values, now) = (StorageAmount::default(), coordinator.site().time_of_day());
+    let (mut values, now) = (StorageAmount::default(), coordinator.context().time_of_day());
     for table in [TableId::Kv, TableId::Registers] {
         let add = move |sum: &mut StorageAmount, _: &[u8], record: &[u8]| {
             *sum += super::values::usage_of_row(table, record, now);

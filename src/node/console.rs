@@ -53,10 +53,10 @@ pub(super) fn handlers(
         },
         region: config.s3.region.clone().unwrap_or_else(|| DEFAULT_REGION.to_owned()),
         clock: Arc::new(AgreedClock {
-            own: Arc::clone(&node.seams.clock),
-            peers: Arc::clone(&node.coordinator.site().clocks),
+            own: Arc::clone(&node.environment().clock),
+            peers: Arc::clone(&node.coordinator.context().clocks),
         }),
-        entropy: Arc::clone(&node.seams.entropy),
+        entropy: Arc::clone(&node.environment().entropy),
     })
     .with_kv(kv)
     .with_recorder(recorder)

@@ -45,7 +45,7 @@ pub(super) fn start(node: &Arc<Node>) {
         deliveries.0.insert(Purpose::Notification, Arc::new(notifier.clone()));
     }
     let replicator = node.replicator.get_or_init(|| {
-        let connector = HyperConnector::new(Arc::clone(&node.seams.clock));
+        let connector = HyperConnector::new(Arc::clone(&node.environment().clock));
         Arc::new(Replicator::new(node.catalog.clone(), Arc::new(connector)))
     });
     deliveries.0.insert(Purpose::Replication, Arc::clone(replicator) as Arc<dyn Delivery>);

@@ -103,10 +103,10 @@ impl Discovery {
         gossip: &Arc<ChitchatGossip>,
     ) -> Arc<PeerReadiness> {
         let hosts = config.cluster.peers.clone();
-        let readiness = Arc::new(PeerReadiness::new(&hosts, node.seams.clock.monotonic()));
+        let readiness = Arc::new(PeerReadiness::new(&hosts, node.environment().clock.monotonic()));
         let discovery =
             Self { node: Arc::clone(node), gossip: Arc::clone(gossip), listen: config.peer.listen };
-        node.seams
+        node.environment()
             .tasks
             .spawn("peer discovery", discovery.run(hosts, Arc::clone(&readiness)).boxed())
             .detach();
@@ -124,7 +124,7 @@ impl Discovery {
         let mut seeds: Vec<Seed> = hosts.into_iter().map(seed).collect();
         let (finished, mut results) = mpsc::channel::<(usize, Vec<SocketAddr>)>(LOOKUPS_MAX);
         let (clock, mut changes) =
-            (&self.node.seams.clock, self.node.membership.gossip().changes());
+            (&self.node.environment().clock, self.node.membership.gossip().changes());
         let (mut up, mut visibility, mut version) = (BTreeSet::new(), Visibility::default(), None);
         changes.mark_changed();
         loop {
@@ -163,7 +163,7 @@ impl Discovery {
         visibility: Visibility,
         finished: &mpsc::Sender<(usize, Vec<SocketAddr>)>,
     ) {
-        let now = self.node.seams.clock.monotonic();
+        let now = self.node.environment().clock.monotonic();
         let in_progress = seeds.iter().filter(|seed| seed.is_in_progress).count();
         let mut due: Vec<_> = seeds
             .iter_mut()
@@ -180,7 +180,7 @@ impl Discovery {
                 let addresses = discovery.find(&host, &up).await;
                 drop(finished.send((index, addresses)).await);
             };
-            self.node.seams.tasks.spawn("peer lookup", attempt.boxed()).detach();
+            self.node.environment().tasks.spawn("peer lookup", attempt.boxed()).detach();
         }
     }
 
@@ -202,10 +202,10 @@ impl Discovery {
     /// Connects to `address` and then contacts it through gossip. The connection comes first,
     /// because gossip drops messages to unconnected peers.
     async fn introduce(&self, address: SocketAddr) {
-        let (coordinator, clock) = (&self.node.coordinator, &*self.node.seams.clock);
+        let (coordinator, clock) = (&self.node.coordinator, &*self.node.environment().clock);
         let peer =
             coordinator.transport().identify(address, deadline_in(clock, DIAL_TIMEOUT)).await;
-        if peer.is_ok_and(|peer| peer != coordinator.site().node) {
+        if peer.is_ok_and(|peer| peer != coordinator.context().node) {
             self.gossip.contact(address);
         }
     }

@@ -122,7 +122,7 @@ impl Node {
         let reclaimable = stats.bytes.saturating_sub(stats.live_bytes);
         let usage =
             Usage { occupied: total.saturating_sub(free).saturating_sub(reclaimable), total };
-        let now = self.seams.clock.monotonic();
+        let now = self.environment().clock.monotonic();
         detector.observe(segments.take_rejection(), usage, now).map(Path::to_owned)
     }
 
@@ -143,7 +143,7 @@ impl Node {
         self.membership.gossip().publish(FULL_DIRECTORY, directory.unwrap_or_default());
         // Compare the metadata disk with the total of all data disks, and use the fuller of the
         // two.
-        let spaces = [self.seams.segments.space(), segments.space()].into_iter().flatten();
+        let spaces = [self.environment().segments.space(), segments.space()].into_iter().flatten();
         let fullest =
             spaces.min_by_key(|space| space.free.saturating_mul(100) / space.total.max(1));
         classify(self.stopped_disk().as_ref(), space_check, fullest)

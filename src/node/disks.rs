@@ -92,7 +92,7 @@ impl Node {
     /// capacity is returned.
     pub(super) fn capacity(&self) -> ByteCount {
         let (layout, configured) = (self.membership.holder().current(), self.settings.capacity);
-        let member = layout.as_ref().and_then(|it| it.member(self.coordinator.site().node));
+        let member = layout.as_ref().and_then(|it| it.member(self.coordinator.context().node));
         let layout_gib = member.map(|member| u64::from(member.capacity.0));
         layout_gib
             .filter(|gib| *gib != configured.0.div_ceil(1 << 30))

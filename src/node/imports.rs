@@ -13,7 +13,7 @@ impl Node {
     /// Creates the importer and starts its scans. Call this before the listeners open.
     pub(super) fn start_importer(&self) {
         let importer = self.importer.get_or_init(|| {
-            let connector = HyperConnector::new(Arc::clone(&self.seams.clock));
+            let connector = HyperConnector::new(Arc::clone(&self.environment().clock));
             Importer::new(self.catalog.clone(), Arc::new(connector))
         });
         self.workers.start([importer.worker()]);
@@ -21,7 +21,7 @@ impl Node {
 
     /// Returns a finding for each import that cannot finish.
     pub(super) fn import_findings(&self) -> Vec<Finding> {
-        let importer = self.importer.get().filter(|_| self.directory.has_subscriptions());
+        let importer = self.importer.get().filter(|_| self.registry().has_subscriptions());
         let statuses = importer.map(|importer| importer.statuses()).unwrap_or_default();
         let findings = statuses.iter().filter_map(|status| {
             let (bucket, target, obstacle) = (&status.bucket, &status.target, status.obstacle()?);

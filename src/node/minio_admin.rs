@@ -25,8 +25,8 @@ pub(super) fn frontend(
         root_domains: config.s3.root_domains.clone(),
         cluster: Arc::new(cluster),
         clock: Arc::clone(clock),
-        entropy: Arc::clone(&node.seams.entropy),
-        tasks: Arc::clone(&node.seams.tasks),
+        entropy: Arc::clone(&node.environment().entropy),
+        tasks: Arc::clone(&node.environment().tasks),
     };
     Arc::new(MinioAdminFrontend::new(node.catalog.clone(), settings))
 }

@@ -18,8 +18,8 @@ impl Node {
     /// Creates the notifier. Call this once, before the dispatcher starts and the listeners open.
     pub(super) fn start_notifier(&self, config: &Config) {
         let notifier = self.notifier.get_or_init(|| {
-            let http = HyperConnector::new(Arc::clone(&self.seams.clock));
-            let brokers = Brokers { clock: Arc::clone(&self.seams.clock) };
+            let http = HyperConnector::new(Arc::clone(&self.environment().clock));
+            let brokers = Brokers { clock: Arc::clone(&self.environment().clock) };
             let region = config.s3.region.as_deref().unwrap_or(DEFAULT_REGION);
             Notifier::new(&self.catalog, region, Arc::new(http), Arc::new(brokers))
         });
@@ -30,7 +30,7 @@ impl Node {
     /// remaining settings stay as an operator has changed them.
     pub(super) async fn provision_targets(&self, targets: &[Target]) -> Result<(), RegistryError> {
         for wanted in targets {
-            let (registry, name) = (&self.directory, wanted.name.as_str());
+            let (registry, name) = (self.registry(), wanted.name.as_str());
             let edit = |target: &mut Target| {
                 (target.url, target.auth_token) = (wanted.url.clone(), wanted.auth_token.clone());
                 Ok(())

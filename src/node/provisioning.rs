@@ -85,7 +85,7 @@ impl AdminBackend {
     /// Provisions the cluster, and retries until every requested resource exists.
     pub(super) async fn provision(self: Arc<Self>, task: ProvisioningTask) {
         let ProvisioningTask { expect, peers, resources, webhooks, ready } = task;
-        let clock = Arc::clone(&self.node.seams.clock);
+        let clock = Arc::clone(&self.node.environment().clock);
         if expect > 0 {
             self.initialize_when_complete(usize::try_from(expect).unwrap_or(usize::MAX), &peers)
                 .await;
@@ -115,7 +115,7 @@ impl AdminBackend {
     /// root credential is created and before the node reports ready. Clients therefore never reach
     /// a node that would store their objects unencrypted.
     async fn turn_on_encryption(&self) {
-        let registry = &self.node.directory;
+        let registry = self.node.registry();
         let mut attempts = 0_u32;
         while !registry.encrypts_all() {
             let Err(error) = registry.encrypt_all().await else {
@@ -126,13 +126,13 @@ impl AdminBackend {
             if attempts.is_multiple_of(ATTEMPTS_BEFORE_READY) {
                 log::warn!(%error, "failed to turn on encryption; the node is not ready");
             }
-            self.node.seams.clock.sleep(RETRY_DELAY).await;
+            self.node.environment().clock.sleep(RETRY_DELAY).await;
         }
     }
 
     /// Waits until this node can serve requests. If the node is not a member, logs the remedy once.
     async fn wait_to_serve(&self) {
-        let clock = &self.node.seams.clock;
+        let clock = &self.node.environment().clock;
         let (started, mut last_logged) = (clock.monotonic(), None);
         while self.unavailable_reason().is_some() {
             clock.sleep(POLL_INTERVAL).await;
@@ -149,7 +149,7 @@ impl AdminBackend {
     /// Initializes the cluster once all expected nodes are up. Returns early if another node
     /// initializes it, or if a cluster exists without this node.
     async fn initialize_when_complete(&self, expect: usize, peers: &[HostPort]) {
-        let (membership, clock) = (&self.node.membership, &self.node.seams.clock);
+        let (membership, clock) = (&self.node.membership, &self.node.environment().clock);
         let (mut previous, mut since) = (NodeCount::TooFew(BTreeSet::new()), clock.monotonic());
         let mut last_logged = String::new();
         while membership.holder().current().is_none() {
@@ -248,7 +248,7 @@ impl AdminBackend {
     async fn create_resources(&self, resources: &InitialResources) -> Result<(), RegistryError> {
         let Some(root) = &resources.root else { return Ok(()) };
         let owner = self.ensure_root_credential(root).await?;
-        let registry = &self.node.directory;
+        let registry = self.node.registry();
         for name in &resources.buckets {
             if registry.bucket(name.as_str()).is_some() {
                 continue;
@@ -269,7 +269,7 @@ impl AdminBackend {
         &self,
         root: &RootCredential,
     ) -> Result<OwnerId, RegistryError> {
-        let (registry, id) = (&self.node.directory, root.access_key_id.as_str());
+        let (registry, id) = (self.node.registry(), root.access_key_id.as_str());
         match registry.keep_root(id, root.secret_access_key.reveal()).await? {
             RootChange::None => {}
             RootChange::Created => {

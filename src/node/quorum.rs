@@ -51,7 +51,7 @@ impl Node {
         layout: &Layout,
         peers: &[PeerState],
     ) -> QuorumAvailability {
-        let stopped = self.stopped_disk().map(|_| self.coordinator.site().node);
+        let stopped = self.stopped_disk().map(|_| self.coordinator.context().node);
         let ability_of =
             |node| if stopped == Some(node) { NodeAbility::ReadOnly } else { ability(peers, node) };
         availability(
@@ -77,7 +77,7 @@ impl Node {
             }
             .boxed()
         };
-        let state = (Arc::downgrade(self), self.seams.clock.monotonic());
+        let state = (Arc::downgrade(self), self.environment().clock.monotonic());
         Worker::new("quorums", NextStep::now(), state, step)
     }
 
@@ -85,7 +85,7 @@ impl Node {
         let (voter_configs, gossip) =
             (self.coordinator.replica().electorates(), self.membership.gossip());
         let has_vote = voter_configs.has_vote();
-        let is_starting = self.seams.clock.monotonic().since(started) < CONFIRMATION_GRACE;
+        let is_starting = self.environment().clock.monotonic().since(started) < CONFIRMATION_GRACE;
         let fact = |is_true: bool| if is_true { "yes" } else { "no" }.to_owned();
         gossip.publish(facts::VOTES, fact(has_vote));
         gossip.publish(CONFIRMED, fact(is_starting || voter_configs.is_trusted()));

@@ -122,7 +122,7 @@ impl Node {
                 if let Err(error) = &result {
                     log::warn!(%error, "failed to check the progress of the rebuild");
                 }
-                Some(NextStep::after(CHECK_INTERVAL).telling(&result))
+                Some(NextStep::after(CHECK_INTERVAL).with_error_of(&result))
             }
             .boxed()
         };
@@ -160,7 +160,7 @@ impl Node {
         }
         Some(
             NextStep::after(CHECK_INTERVAL.saturating_mul((*times_superseded).max(1)))
-                .telling(&regained),
+                .with_error_of(&regained),
         )
     }
 
@@ -168,7 +168,7 @@ impl Node {
         // This node fences its partitions at its current time, which makes them reject older
         // writes. If its clock runs ahead, the fences would also reject writes that have not been
         // made yet.
-        self.coordinator.site().check_clock()?;
+        self.coordinator.context().check_clock()?;
         let layout = self.coordinator.layout()?;
         let number = self.coordinator.begin_electorate().await?;
         // The buckets come first, because their replication factors determine which partitions this
@@ -197,10 +197,10 @@ impl Node {
     /// If this node was part of the majority for the last change, only one other voter may hold
     /// that change.
     async fn sync_buckets_with_voters(&self, layout: &Layout) -> Result<(), ReplicationError> {
-        let node = self.coordinator.site().node;
-        let deadline = deadline_in(&*self.seams.clock, EXCHANGE_TIMEOUT);
-        for &peer in ReplicaSet::of_everybody(layout).all() {
-            while peer != node && !self.directory.agrees_with(peer).await.unwrap_or(false) {
+        let node = self.coordinator.context().node;
+        let deadline = deadline_in(&*self.environment().clock, EXCHANGE_TIMEOUT);
+        for &peer in ReplicaSet::of_metadata_voters(layout).all() {
+            while peer != node && !self.registry().agrees_with(peer).await.unwrap_or(false) {
                 let name = self.coordinator.peers().name_of(peer);
                 let reason = format!("the buckets are not in sync with node {name} yet");
                 self.sleep_or_time_out(deadline, reason).await?;
@@ -217,8 +217,8 @@ impl Node {
         replication_factors: &BTreeSet<usize>,
         partition: Partition,
     ) -> Result<(), ReplicationError> {
-        let node = self.coordinator.site().node;
-        let deadline = deadline_in(&*self.seams.clock, EXCHANGE_TIMEOUT);
+        let node = self.coordinator.context().node;
+        let deadline = deadline_in(&*self.environment().clock, EXCHANGE_TIMEOUT);
         let replica_set = ReplicaSet::of(layout, partition);
         let largest_factor =
             replication_factors.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
@@ -252,8 +252,8 @@ impl Node {
         deadline: Monotonic,
         reason: String,
     ) -> Result<(), ReplicationError> {
-        if self.seams.clock.monotonic() < deadline {
-            self.seams.clock.sleep(CHECK_INTERVAL).await;
+        if self.environment().clock.monotonic() < deadline {
+            self.environment().clock.sleep(CHECK_INTERVAL).await;
             return Ok(());
         }
         let (answered, needed, outcome) = (0, 1, Outcome::None);
@@ -262,7 +262,7 @@ impl Node {
 
     /// Returns every replication factor and fragment count that rows may have.
     fn replication_factors(&self) -> BTreeSet<usize> {
-        self.directory
+        self.registry()
             .copies_ever()
             .into_iter()
             .map(usize::from)
@@ -290,7 +290,7 @@ impl Node {
             // rebuild.
             let is_gone = layout.member(source).is_none()
                 || self.coordinator.peers().liveness(source) != Liveness::Up;
-            if is_gone || self.directory.agrees_with(source).await.is_ok() {
+            if is_gone || self.registry().agrees_with(source).await.is_ok() {
                 synced.insert(source);
             }
         }
@@ -300,7 +300,7 @@ impl Node {
     async fn mark_restored_partitions(&self) -> Result<(), ReplicationError> {
         let Some(layout) = self.membership.holder().current() else { return Ok(()) };
         // The replication factors are unknown until the buckets are known.
-        if self.directory.unready().is_some() {
+        if self.registry().unready().is_some() {
             return Ok(());
         }
         let synced = self.sync_buckets_with_sources(&layout).await;
@@ -313,7 +313,7 @@ impl Node {
             }
             let replica_set = ReplicaSet::of(&layout, partition);
             let exchanged = self.repair.exchanged(partition);
-            let node = self.coordinator.site().node;
+            let node = self.coordinator.context().node;
             let factors = replication_factors.iter().map(|n| replica_set.owners(*n).len());
             let factors: BTreeSet<usize> = factors.collect();
             if !has_enough_sources(replica_set.all(), node, &factors, &exchanged)
@@ -324,7 +324,7 @@ impl Node {
                 continue;
             }
             let is_lost = |n| has_lost_all_replicas(&layout, (partition, n), node, &exchanged);
-            self.directory.record_lost_partition(&layout, partition, is_lost).await?;
+            self.registry().record_lost_partition(&layout, partition, is_lost).await?;
             rebuild_state.note(partition).await?;
         }
         Ok(self.publish_rebuild_progress(&replicated_partitions).await?)
@@ -360,7 +360,7 @@ impl Node {
         layout: &Layout,
         replication_factors: &BTreeSet<usize>,
     ) -> Vec<Partition> {
-        let node = self.coordinator.site().node;
+        let node = self.coordinator.context().node;
         let largest_factor =
             replication_factors.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
         ReplicaSet::partitions_of(layout, node, largest_factor).collect()

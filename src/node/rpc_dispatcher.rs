@@ -72,7 +72,7 @@ impl Handler for RpcDispatcher {
             | REGISTRY_SERVICE
             | REPAIR_SERVICE
             | OBJECT_HEALTH_SERVICE => {
-                let clock = &*self.coordinator.site().clock;
+                let clock = &*self.coordinator.context().clock;
                 let received = self.large_calls.take_in(clock, context, &header, stream).await;
                 let (request, caller) = received?;
                 let response = match service {

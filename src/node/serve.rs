@@ -207,7 +207,7 @@ impl RunningNode {
         let seams = (Arc::clone(&node_environment.clock), Arc::clone(&node_environment.tasks));
         let renewal_task = certificates::watch_for_renewal(config, certificate, hangups, seams);
         node_environment.tasks.spawn("certificate", renewal_task.boxed()).detach();
-        let site = node.coordinator.site();
+        let site = node.coordinator.context();
         log::info!(node = %site.node, boot = site.boot, "node started");
         Ok(Self { node, servers, logs, transport, gossip })
     }
@@ -450,7 +450,7 @@ fn admin_backend(
         default_level: config.s3.default_level,
         other_peer_count: others.count(),
         is_provisioned: AtomicBool::new(false),
-        started: node.seams.clock.monotonic(),
+        started: node.environment().clock.monotonic(),
         traffic: TrafficHistory::start(node),
         secrets,
         peers,
@@ -466,7 +466,7 @@ async fn listen(
     connection_limit: usize,
     recorder: Recorder,
 ) -> anyhow::Result<Vec<Server>> {
-    let node_environment = &admin_backend.node.seams;
+    let node_environment = admin_backend.node.environment();
     let (clock, tasks) = (Arc::clone(&node_environment.clock), Arc::clone(&node_environment.tasks));
     let limits = Limits {
         connections_max: usize::try_from(config.limits.connections).unwrap_or(usize::MAX),
@@ -510,10 +510,10 @@ async fn open_client_ports(
     certificate: Option<&Tls>,
 ) -> anyhow::Result<(Api, Api)> {
     let proxies = Proxies::new(&config.s3.trusted_proxies);
-    let entropy = &node.seams.entropy;
+    let entropy = &node.environment().entropy;
     let clock: Arc<dyn Clock> = Arc::new(AgreedClock {
-        own: Arc::clone(&node.seams.clock),
-        peers: Arc::clone(&node.coordinator.site().clocks),
+        own: Arc::clone(&node.environment().clock),
+        peers: Arc::clone(&node.coordinator.context().clocks),
     });
     let frontend = S3Frontend::new(
         node.catalog.clone(),
@@ -534,7 +534,7 @@ async fn open_client_ports(
     let rate_limiter = frontend.rate_limiter();
     super::websites::listen(listeners, config, (&**node, frontend.clone()), certificate).await?;
     let iam = IamFrontend::new(
-        node.directory.clone(),
+        node.registry().clone(),
         IamConfig {
             federation,
             root_domains: config.s3.root_domains.clone(),

@@ -11,7 +11,7 @@ impl Node {
     /// Returns the handle on the sites. The first call connects it to the registry.
     pub fn sites(&self) -> &Sites {
         self.sites.get_or_init(|| {
-            let connector = HyperConnector::new(Arc::clone(&self.seams.clock));
+            let connector = HyperConnector::new(Arc::clone(&self.environment().clock));
             Sites::new(self.catalog.clone(), Arc::new(connector))
         })
     }

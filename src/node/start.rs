@@ -216,7 +216,8 @@ impl StoredState {
 pub struct Node {
     /// Membership and the layout.
     pub membership: Arc<Membership>,
-    /// The registry of buckets and credentials.
+    /// Use [`Node::registry`] instead.
+    #[doc(hidden)]
     pub directory: Registry,
     /// The catalog of objects and key-value entries.
     pub catalog: Catalog,
@@ -230,7 +231,8 @@ pub struct Node {
     pub repair: Arc<Repair>,
     /// Membership changes and rebalancing.
     pub topology: Topology,
-    /// The injected dependencies.
+    /// Use [`Node::environment`] instead.
+    #[doc(hidden)]
     pub seams: NodeEnvironment,
     /// The settings that the node was started with.
     pub settings: NodeSettings,
@@ -255,6 +257,18 @@ pub struct Node {
 }
 
 impl Node {
+    /// Returns the registry of buckets and credentials.
+    #[must_use]
+    pub const fn registry(&self) -> &Registry {
+        &self.directory
+    }
+
+    /// Returns the injected dependencies.
+    #[must_use]
+    pub const fn environment(&self) -> &NodeEnvironment {
+        &self.seams
+    }
+
     /// Starts the worker that deletes the expired keys of the key-value API.
     pub fn start_key_expiry(&self) {
         self.workers.start([self.catalog.expiry_worker()]);
@@ -367,7 +381,7 @@ impl Node {
             // do not rely on this node's data.
             gossip.publish(quorate_cluster::membership::facts::REBUILDING, "0/0".to_owned());
         }
-        let started = self.seams.clock.wall().0.to_string();
+        let started = self.environment().clock.wall().0.to_string();
         gossip.publish("started", started);
         gossip.publish(
             quorate_cluster::membership::facts::CLASSES,
@@ -381,7 +395,7 @@ impl Node {
                 gossip.publish(fact, value);
             }
         }
-        let tasks = &self.seams.tasks;
+        let tasks = &self.environment().tasks;
         let membership = Arc::clone(&self.membership);
         tasks.spawn("follow layout", membership.follow_layout().boxed()).detach();
         tasks.spawn("layout version", Arc::clone(self).follow_layout_version().boxed()).detach();
@@ -413,7 +427,7 @@ impl Node {
         let mut versions = self.membership.holder().versions();
         loop {
             let version = *versions.borrow_and_update();
-            self.coordinator.site().set_layout_version(version);
+            self.coordinator.context().set_layout_version(version);
             self.topology.heed_layout();
             if versions.changed().await.is_err() {
                 return;

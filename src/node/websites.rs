@@ -14,7 +14,7 @@ pub(super) async fn listen(
     (node, s3): (&Node, S3Frontend),
     certificate: Option<&Tls>,
 ) -> anyhow::Result<()> {
-    let registry = node.catalog.directory().clone();
+    let registry = node.catalog.registry().clone();
     let frontend = WebsiteFrontend::new(s3, registry, &config.website.root_domains);
     let proxies = Proxies::new(&config.s3.trusted_proxies);
     let website = proxies.unveil(move |request| frontend.clone().handle(request));

@@ -23,7 +23,7 @@ impl Node {
     pub(super) fn start_workers(self: &Arc<Self>) {
         self.workers.start(self.blobs.workers());
         self.workers.start(self.coordinator.workers(self.settings.upkeep.scrub_interval));
-        self.workers.start(self.directory.workers());
+        self.workers.start(self.registry().workers());
         self.workers.start(self.catalog.workers(self.settings.collection));
         self.workers.start([
             self.catalog.garbage_collector().reference_checker(),
@@ -58,7 +58,7 @@ impl Node {
                 if let Err(error) = &result {
                     log::error!(%error, "failed to checkpoint the segments");
                 }
-                Some(NextStep::after(CHECKPOINT_INTERVAL).telling(&result))
+                Some(NextStep::after(CHECKPOINT_INTERVAL).with_error_of(&result))
             }
             .boxed()
         };
@@ -77,16 +77,17 @@ impl Node {
     }
 
     async fn publish_stats(&self) {
-        metrics::update_identities(&self.directory);
+        metrics::update_identities(self.registry());
         self.update_rebalance_metrics();
-        let (disks, meta) = (self.blobs.segments().clone(), Arc::clone(&self.seams.meta));
+        let (disks, meta) = (self.blobs.segments().clone(), Arc::clone(&self.environment().meta));
         let measure = move || {
             meta.update_metrics();
             disks.space()
         };
-        if let Some(Ok(space)) = blocking(&self.seams.tasks, measure).await {
+        if let Some(Ok(space)) = blocking(&self.environment().tasks, measure).await {
             let gossip = self.membership.gossip();
-            let (segments, meta) = (self.blobs.segments().figures(), self.seams.meta.figures());
+            let (segments, meta) =
+                (self.blobs.segments().figures(), self.environment().meta.figures());
             metrics::update_resources(&meta, &segments, space, &self.peers());
             let used = segments.bytes.saturating_add(meta.disk_bytes);
             gossip.publish("used", used.to_string());
@@ -99,7 +100,7 @@ impl Node {
             let (left, own) =
                 (self.topology.partitions_left(&layout), self.topology.own_progress(&layout));
             metrics::update_rebalance(layout.version().0, left, &own);
-            let buckets = self.directory.buckets();
+            let buckets = self.registry().buckets();
             let narrow = buckets.iter().filter_map(|it| self.narrow_metadata(&layout, it));
             metrics::update_ranges(&layout, narrow.count());
         }

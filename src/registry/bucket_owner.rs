@@ -45,7 +45,7 @@ impl Registry {
         bucket: &BucketRecord,
         owner: &OwnerId,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
-        let context = self.coordinator.site();
+        let context = self.coordinator.context();
         for attempt in 1..=ATTEMPTS_MAX {
             let change = |row: BucketRow| Ok(transferred(row, owner));
             match self.apply_fenced(&bucket.name, bucket.id, change).await {

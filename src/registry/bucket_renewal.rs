@@ -23,7 +23,7 @@ impl Registry {
             return Err(RegistryError::BucketChanging);
         }
         let renewed = BucketRow {
-            id: BucketId::from_bytes(self.coordinator.site().entropy.next_id()),
+            id: BucketId::from_bytes(self.coordinator.context().entropy.next_id()),
             epoch: row.epoch.saturating_add(1),
             former: row.predecessors_including_self(),
             ..row.clone()

@@ -139,7 +139,7 @@ impl Registry {
         self.finish_pending_deletion(&params.name).await?;
         let _row_lock = self.lock_row(TableId::Buckets, params.name.as_str()).await;
         let existing = self.cache.bucket_row(params.name.as_str());
-        let mut row = params.row(self.coordinator.site());
+        let mut row = params.row(self.coordinator.context());
         match &existing {
             Some(existing) if existing.state == BucketState::Deleting => {
                 return Err(RegistryError::BucketChanging);
@@ -222,7 +222,7 @@ impl Registry {
                 MissedMembers::Minorities => VOTER_SYNC_AGE_MAX,
                 _ => max_registry_staleness(usize::from(existing.n).min(members)),
             };
-            self.coordinator.site().clock.sleep(delay).await;
+            self.coordinator.context().clock.sleep(delay).await;
         }
         Ok(())
     }
@@ -238,7 +238,7 @@ impl Registry {
         &self,
         bucket: &BucketRecord,
     ) -> Result<BucketRecord, RegistryError> {
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         let deadline = deadline_in(&**clock, REFRESH_TIMEOUT);
         loop {
             let row = self.active_bucket_row(&bucket.name, bucket.id)?;

@@ -175,7 +175,7 @@ async fn call_peer_with_timeout<A: DeserializeOwned>(
     timeout: Duration,
 ) -> Result<A, RegistryError> {
     let request = Message::from(encode_message(request)?);
-    let (transport, clock) = (&**coordinator.transport(), &*coordinator.site().clock);
+    let (transport, clock) = (&**coordinator.transport(), &*coordinator.context().clock);
     let deadline = deadline_in(clock, timeout);
     // The row of a large layout does not fit in one frame.
     let result = call_large(transport, clock, (peer, REGISTRY_SERVICE), request, deadline).await;
@@ -194,7 +194,7 @@ impl Registry {
         request: RegistryRequest,
     ) -> Result<RegistryReply, RegistryError> {
         let change_coordinator = self.change_coordinator()?;
-        let forwarded = match change_coordinator == self.coordinator.site().node {
+        let forwarded = match change_coordinator == self.coordinator.context().node {
             true => None,
             false => {
                 // Members that missed the change may keep using their stale registry for a limited
@@ -257,7 +257,7 @@ impl Registry {
         let (sender, receiver) = oneshot::channel();
         let registry = self.clone();
         let work = async move { drop(sender.send(registry.apply_with_retries(request).await)) };
-        self.coordinator.site().tasks.spawn("catalogue change", work.boxed()).detach();
+        self.coordinator.context().tasks.spawn("catalogue change", work.boxed()).detach();
         receiver.await.unwrap_or_else(|_| {
             let (outcome, reason) = (Outcome::Unknown, "this node is shutting down".to_owned());
             RegistryReply::Failed { error: RegistryError::Unavailable { outcome, reason } }

@@ -63,7 +63,7 @@ impl Registry {
         supplied: Option<(String, String)>,
     ) -> Result<String, RegistryError> {
         let (access_key_id, secret) =
-            supplied.unwrap_or_else(|| generate_credential(&*self.coordinator.site().entropy));
+            supplied.unwrap_or_else(|| generate_credential(&*self.coordinator.context().entropy));
         let _row_lock = self.lock_row(TableId::Credentials, &access_key_id).await;
         let existing = self.cache.credential_row(&access_key_id);
         if existing.as_ref().is_some_and(|existing| !existing.deleted) {
@@ -80,7 +80,7 @@ impl Registry {
         access_key_id: &str,
         secret: &str,
     ) -> Result<CredentialRow, RegistryError> {
-        let context = self.coordinator.site();
+        let context = self.coordinator.context();
         let sealed = self.cache.secrets().encrypt_with(
             self.active_secret(),
             access_key_id,
@@ -122,7 +122,7 @@ impl Registry {
                           a node starts; change QUORATE_ROOT_SECRET_ACCESS_KEY instead";
             return Err(RegistryError::Refused { reason: reason.to_owned() });
         }
-        let (_, secret) = generate_credential(&*self.coordinator.site().entropy);
+        let (_, secret) = generate_credential(&*self.coordinator.context().entropy);
         let rotated = Credential { secret_access_key: secret.clone(), ..existing.clone() };
         let access_key_id = existing.access_key_id.clone();
         self.change(RegistryRequest::SetSecret { access_key_id, secret }).await?;

@@ -177,7 +177,7 @@ impl Registry {
         name: &BucketName,
         id: BucketId,
     ) -> Result<(), RegistryError> {
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         let deadline = deadline_in(&**clock, self.coordinator.patience().answer);
         loop {
             let row = self.cache.bucket_row(name.as_str()).filter(|row| row.id == id);
@@ -246,7 +246,7 @@ impl Registry {
         if !self.is_writable() {
             return found;
         }
-        let (me, peers) = (self.coordinator.site().node, self.coordinator.peers());
+        let (me, peers) = (self.coordinator.context().node, self.coordinator.peers());
         let is_coordinator = self.change_coordinator().is_ok_and(|node| node == me);
         let is_unavailable = |origin: NodeId| {
             is_coordinator

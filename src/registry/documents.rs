@@ -149,7 +149,7 @@ impl Registry {
         E: From<RegistryError> + Send,
     {
         self.require_outbox_support("targets and sites")?;
-        let (id, context) = (format!("{ROW_PREFIX}{name}"), self.coordinator.site());
+        let (id, context) = (format!("{ROW_PREFIX}{name}"), self.coordinator.context());
         let _row_lock = self.lock_row(TableId::Credentials, &id).await;
         for attempt in 1..=ATTEMPTS_MAX {
             let existing = self.cache.credential_row(&id);
@@ -181,7 +181,7 @@ impl Registry {
         let Some(document) = document else {
             return Ok((live.map(FullyReplicated::to_tombstone), result));
         };
-        let nonce = hex::encode(self.coordinator.site().entropy.next_id());
+        let nonce = hex::encode(self.coordinator.context().entropy.next_id());
         let text = serde_json::to_string(&Envelope { format: FORMAT, nonce, document })
             .map_err(|error| RegistryError::Internal { reason: error.to_string() })?;
         if text.len() > DOCUMENT_BYTES_MAX {

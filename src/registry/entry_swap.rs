@@ -108,14 +108,15 @@ impl Registry {
     /// Returns the row of a new bucket without an owner or settings.
     pub(super) fn blank_bucket_row(&self, name: &BucketName) -> BucketRow {
         let owner = OwnerId(String::new());
-        CreateBucket::new(name.clone(), owner, Level::Strong).row(self.coordinator.site())
+        CreateBucket::new(name.clone(), owner, Level::Strong).row(self.coordinator.context())
     }
 
     async fn insert_bucket(&self, wanted: &BucketEntry) -> Result<(), RegistryError> {
         let mut params = CreateBucket::new(wanted.name.clone(), wanted.owner.clone(), wanted.level);
         params.n = Some(wanted.n);
         params.validate()?;
-        let mut row = BucketRow { created: wanted.created, ..params.row(self.coordinator.site()) };
+        let mut row =
+            BucketRow { created: wanted.created, ..params.row(self.coordinator.context()) };
         let existing = self.cache.bucket_row(wanted.name.as_str());
         if let Some(existing) = &existing {
             if !existing.is_tombstone() {
@@ -203,7 +204,7 @@ impl Registry {
             || settings.subscriptions != row.settings.subscriptions
             || settings.placement != row.settings.placement;
         let epoch = row.epoch.saturating_add(u64::from(needs_fence));
-        settings.subscriptions.assign_ids(epoch, self.coordinator.site().clock.wall());
+        settings.subscriptions.assign_ids(epoch, self.coordinator.context().clock.wall());
         check_level(row.level, row.n)?;
         check_subscriptions(&settings.subscriptions, row.level)?;
         if !versioning.is_never() && row.level != Level::Strong {

@@ -145,7 +145,7 @@ impl Registry {
         let replica = Arc::clone(self.coordinator.replica());
         probe::sometimes("a fully replicated table is read in full");
         let work = move || replica.full_copy(table).map(|rows| view(FullTable(rows)));
-        let result = blocking(&self.coordinator.site().tasks, work).await;
+        let result = blocking(&self.coordinator.context().tasks, work).await;
         result.unwrap_or_else(|| Err(StoreError::Stopping.into()))
     }
 
@@ -157,7 +157,7 @@ impl Registry {
     ) -> Result<FullTable, ReplicationError> {
         let rows = self.coordinator.replica().rows().clone();
         let work = move || TableSnapshot::read_one(&rows, table, sort.as_bytes()).map(FullTable);
-        let read = blocking(&self.coordinator.site().tasks, work).await;
+        let read = blocking(&self.coordinator.context().tasks, work).await;
         read.unwrap_or_else(|| Err(StoreError::Stopping.into()))
     }
 
@@ -206,7 +206,7 @@ impl Registry {
 
     async fn exchange_next(&self, exchange_state: &mut ExchangeState) {
         let Ok(layout) = self.coordinator.layout() else { return };
-        let context = self.coordinator.site();
+        let context = self.coordinator.context();
         let me = context.node;
         let members: Vec<NodeId> = layout.members().iter().map(|member| member.node).collect();
         let is_up = |node: &NodeId| self.coordinator.peers().liveness(*node) == Liveness::Up;
@@ -243,7 +243,7 @@ impl Registry {
     /// Merges all fully replicated tables from `peer`. Returns whether this node now has all
     /// committed rows known to `peer`.
     pub(super) async fn exchange_all(&self, peer: NodeId) -> Result<bool, RegistryError> {
-        let (mut merged, pair) = (true, [self.coordinator.site().node, peer]);
+        let (mut merged, pair) = (true, [self.coordinator.context().node, peer]);
         for table in tables_between(&*self.coordinator.layout()?, pair) {
             merged &= self.exchange(peer, table).await?;
         }
@@ -347,7 +347,7 @@ impl Registry {
     }
 
     async fn compare_with(&self, peer: NodeId) {
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         let (started, at) = (clock.monotonic(), clock.wall());
         match self.exchange_all(peer).await {
             Ok(merged) => {
@@ -398,7 +398,7 @@ impl Registry {
         let local = coordinator.replica().fetch(&row, Partition(0), ReadDetail::Record).await?;
         let Some(record) = local.record else { return Ok(()) };
         let tombstone = coordinator.replica().tombstone_of(table, &record)?;
-        let read_request = paxos_read(coordinator.site(), tombstone);
+        let read_request = paxos_read(coordinator.context(), tombstone);
         if let Resolution::Read(current) = coordinator.resolve(&row, read_request).await?.resolution
             && let Some(record) = current.record
         {
@@ -423,7 +423,7 @@ impl Registry {
             // A node that is catching up may not know the current voters, so it merges every copy.
             self.exchange(peer, TableId::Layouts).await?;
         }
-        for table in tables_between(&layout, [self.coordinator.site().node, peer]) {
+        for table in tables_between(&layout, [self.coordinator.context().node, peer]) {
             if !self.digests_match(peer, table).await? {
                 return Ok(false);
             }

@@ -209,7 +209,7 @@ impl Registry {
     ) -> Result<SecretBox, ExportError> {
         let (passphrase, salt) = (passphrase.to_owned(), salt.to_owned());
         let work =
-            blocking(&self.coordinator.site().tasks, move || derive_cipher(&passphrase, &salt));
+            blocking(&self.coordinator.context().tasks, move || derive_cipher(&passphrase, &salt));
         work.await.flatten().ok_or_else(|| internal("cannot derive a key from the passphrase"))
     }
 
@@ -226,7 +226,7 @@ impl Registry {
             return Err(ExportError::WeakPassphrase);
         }
         let (entries, omitted) = self.exported_entries();
-        let context = self.coordinator.site();
+        let context = self.coordinator.context();
         let layout = self.coordinator.layout().map_err(RegistryError::from)?;
         let file = ExportFile {
             format: FORMAT_NAME.to_owned(),

@@ -96,7 +96,7 @@ impl Registry {
         }
         let versions = join_all(reached.iter().map(|node| self.layout_version_of(*node))).await;
         let versions: BTreeMap<NodeId, LayoutVersion> = versions.into_iter().flatten().collect();
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         let deadline = deadline_in(&**clock, LAYOUT_TIMEOUT);
         loop {
             // Members push each new layout to their peers, so a newer layout arrives by itself.
@@ -116,7 +116,7 @@ impl Registry {
 
     /// Returns `node` with its layout version, or `None` if it does not respond.
     async fn layout_version_of(&self, node: NodeId) -> Option<(NodeId, LayoutVersion)> {
-        if node == self.coordinator.site().node {
+        if node == self.coordinator.context().node {
             return Some((node, self.coordinator.layout().ok()?.version()));
         }
         match call_peer(&self.coordinator, node, &RegistryRequest::LayoutVersion).await {

@@ -126,8 +126,8 @@ impl Registry {
         self.require_no_hints().await?;
         // A slow clock would record too early an end. Replica comparisons that started during the
         // sloppy period would then count as verification.
-        self.coordinator.site().check_clock()?;
-        let now = HybridTime::from_millis(self.coordinator.site().clock.wall().0);
+        self.coordinator.context().check_clock()?;
+        let now = HybridTime::from_millis(self.coordinator.context().clock.wall().0);
         self.set_sloppy_marker(bucket, Some(now), Propagation::Quorum).await
     }
 
@@ -155,7 +155,7 @@ impl Registry {
     pub(super) fn level_transition_worker(&self) -> Worker {
         let step: Step<Self> = |registry| {
             async move {
-                let me = registry.coordinator.site().node;
+                let me = registry.coordinator.context().node;
                 if registry.change_coordinator().is_ok_and(|node| node == me) {
                     registry.advance_level_transitions().await;
                 }

@@ -193,7 +193,7 @@ impl Registry {
         if lost.is_empty() || is_planted(Mutation::LossUnrecorded) {
             return Ok(());
         }
-        let now = self.coordinator.site().now();
+        let now = self.coordinator.context().now();
         self.update_losses(|records| lost.iter().for_each(|shard| records.record(*shard, now)))
             .await
     }

@@ -175,7 +175,7 @@ impl Registry {
     /// Generates a random secret. The secret is never revealed, so it cannot be used to sign
     /// requests, even on a node of an earlier release.
     fn generate_secret(&self) -> String {
-        let entropy = &self.coordinator.site().entropy;
+        let entropy = &self.coordinator.context().entropy;
         hex::encode([entropy.next_id(), entropy.next_id()].concat())
     }
 
@@ -282,7 +282,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the peer does not respond.
     pub async fn fetch_keys_from(&self, peer: NodeId) -> Result<(), RegistryError> {
-        if peer != self.coordinator.site().node {
+        if peer != self.coordinator.context().node {
             self.exchange_all(peer).await?;
         }
         Ok(())

@@ -151,7 +151,7 @@ impl Registry {
     /// Paxos orders their changes.
     pub(super) fn change_coordinator(&self) -> Result<NodeId, RegistryError> {
         let layout = self.coordinator.layout()?;
-        let me = self.coordinator.site().node;
+        let me = self.coordinator.context().node;
         let is_up = |node: &NodeId| match *node == me {
             true => self.is_writable(),
             false => {
@@ -193,7 +193,7 @@ impl Registry {
             row: &row,
             n: usize::from(ALL_MEMBERS),
             era: PAXOS_EPOCH,
-            begun: self.coordinator.site().now(),
+            begun: self.coordinator.context().now(),
             tombstone: next.to_tombstone(),
             keeps_base: false,
         };
@@ -219,7 +219,8 @@ impl Registry {
     ) -> Result<(), RegistryError> {
         let (coordinator, row) = (&self.coordinator, row(R::TABLE, example.key()));
         let tombstone = Bytes::from(encode_format(&example.to_tombstone())?);
-        let resolved = coordinator.resolve(&row, paxos_read(coordinator.site(), tombstone)).await?;
+        let resolved =
+            coordinator.resolve(&row, paxos_read(coordinator.context(), tombstone)).await?;
         if let Resolution::Read(current) = resolved.resolution
             && let Some(record) = current.record
         {
@@ -256,7 +257,7 @@ impl Registry {
         let (coordinator, layout) = (&self.coordinator, self.coordinator.layout()?);
         let members = layout.members().iter().map(|member| member.node);
         let is_down = |node: &NodeId| {
-            *node != coordinator.site().node
+            *node != coordinator.context().node
                 && coordinator.peers().liveness(*node) == Liveness::Down
         };
         let (down, others): (BTreeSet<NodeId>, BTreeSet<NodeId>) = members.partition(is_down);
@@ -279,7 +280,7 @@ impl Registry {
         propagation: Propagation<'_>,
     ) -> Result<MissedMembers, RegistryError> {
         let coordinator = &self.coordinator;
-        let (me, layout) = (coordinator.site().node, coordinator.layout()?);
+        let (me, layout) = (coordinator.context().node, coordinator.layout()?);
         let committed = registry_row_write(row, WritePurpose::Repair, &record);
         let local_result = coordinator.replica().write(committed).await;
         let members: BTreeSet<NodeId> = layout.members().iter().map(|member| member.node).collect();

@@ -22,7 +22,7 @@ impl Registry {
         bucket: &BucketRecord,
         rules: &BTreeMap<String, Vec<ReplicationRule>>,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         self.change_settings_given_versioning(bucket, |settings, versioning| {
             if versioning == Versioning::Suspended && !rules.is_empty() {
                 let reason = "Replication cannot be configured while versioning is suspended. \
@@ -45,7 +45,7 @@ impl Registry {
         bucket: &BucketRecord,
         subscriptions: &[SubscriptionId],
     ) -> Result<Arc<BucketRecord>, RegistryError> {
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         self.change_settings_fenced(bucket, |settings| {
             for id in subscriptions {
                 let Some(subscription) = settings.subscriptions.get_mut(*id) else { continue };

@@ -153,7 +153,7 @@ impl Registry {
                 theirs.settings.placement = self.site_name().map(|it| Box::new(Placement::at(&it)));
                 // Sites must not mistake the bucket for a deleted one with the same creation time.
                 if stored.version.was_written() {
-                    theirs.created = self.coordinator.site().clock.wall();
+                    theirs.created = self.coordinator.context().clock.wall();
                 }
             }
             (Some(Entry::Credential(ours)), Entry::Credential(theirs))

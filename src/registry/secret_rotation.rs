@@ -119,7 +119,7 @@ impl Registry {
     /// Returns [`RegistryError::Unavailable`] if the node is unreachable or runs a release without
     /// secret rotation.
     pub async fn secret_state_of(&self, node: NodeId) -> Result<SecretState, RegistryError> {
-        if node == self.coordinator.site().node {
+        if node == self.coordinator.context().node {
             return Ok(self.secret_state());
         }
         match call_peer(&self.coordinator, node, &RegistryRequest::SecretState).await? {
@@ -172,7 +172,7 @@ impl Registry {
         id: &str,
         existing: Option<&CredentialRow>,
     ) -> Result<Option<CredentialRow>, RegistryError> {
-        let (secrets, entropy) = (self.cache.secrets(), &*self.coordinator.site().entropy);
+        let (secrets, entropy) = (self.cache.secrets(), &*self.coordinator.context().entropy);
         let (row, plaintext) = match existing.map(|row| (row, self.role_of(row))) {
             Some((_, Some(SecretRole::Current))) => return Ok(None),
             Some((row, Some(SecretRole::Previous))) => {

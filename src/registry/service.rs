@@ -79,7 +79,7 @@ impl Registry {
     #[must_use]
     pub fn unready(&self) -> Option<String> {
         let members = match self.coordinator.layout() {
-            Ok(layout) if layout.member(self.coordinator.site().node).is_none() => {
+            Ok(layout) if layout.member(self.coordinator.context().node).is_none() => {
                 return Some(
                     "this node was removed from the cluster; stop it or add it again".to_owned(),
                 );
@@ -87,7 +87,7 @@ impl Registry {
             Ok(layout) => layout.members().len(),
             Err(error) => return Some(error.to_string()),
         };
-        let stale = self.freshness.check(members, self.coordinator.site().clock.wall()).err();
+        let stale = self.freshness.check(members, self.coordinator.context().clock.wall()).err();
         stale.or_else(|| {
             self.cache.is_locked().then(|| {
                 "cannot authenticate any client, because the credentials were encrypted with a \

@@ -108,7 +108,7 @@ impl Registry {
     /// node does, but two may during a network partition.
     #[must_use]
     pub fn is_change_coordinator(&self) -> bool {
-        self.change_coordinator().is_ok_and(|node| node == self.coordinator.site().node)
+        self.change_coordinator().is_ok_and(|node| node == self.coordinator.context().node)
     }
 
     /// Connects the component that reaches the other sites. Only the first call has an effect.
@@ -166,7 +166,7 @@ impl Registry {
     }
 
     async fn create_random_row(&self, id: &str) -> Result<(), RegistryError> {
-        let (_, secret) = generate_credential(&*self.coordinator.site().entropy);
+        let (_, secret) = generate_credential(&*self.coordinator.context().entropy);
         self.change_text(id, |old| Ok(Some(old.unwrap_or(&secret).to_owned()))).await
     }
 
@@ -177,7 +177,7 @@ impl Registry {
         edit: impl Fn(Option<&str>) -> Result<Option<String>, RegistryError> + Send,
     ) -> Result<(), RegistryError> {
         self.require_outbox_support("sites")?;
-        let context = self.coordinator.site();
+        let context = self.coordinator.context();
         for attempt in 1..=ATTEMPTS_MAX {
             let existing = self.cache.credential_row(id);
             let live = existing.as_ref().filter(|row| !row.deleted);

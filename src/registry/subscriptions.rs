@@ -58,7 +58,7 @@ impl Registry {
         edit: impl Fn(&mut BucketSettings, Versioning) -> Result<(), RegistryError> + Send + Sync,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
         self.require_outbox_support("notifications, replication, imports and sites")?;
-        let context = self.coordinator.site();
+        let context = self.coordinator.context();
         let change = |row: BucketRow| {
             let mut settings = BucketSettings::clone(&row.settings);
             edit(&mut settings, row.versioning)?;

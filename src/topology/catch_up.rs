@@ -39,7 +39,7 @@ impl Topology {
             log::warn!(%error, "failed to catch up newly assigned replicas; will retry");
         }
         let is_done = matches!(result, Ok(true));
-        next.within(if is_done { IDLE_INTERVAL } else { RETRY_DELAY }).telling(&result)
+        next.within(if is_done { IDLE_INTERVAL } else { RETRY_DELAY }).with_error_of(&result)
     }
 
     /// Catches up all of this node's assignments in `layout`. Returns whether all of them are

@@ -38,9 +38,9 @@ impl Topology {
             if self.has_returned_leaver(&layout) && self.driving_member(&layout) == Some(self.me())
             {
                 // No plan waits for the handoff by this member, but tombstone purges do.
-                return NextStep::after(STANDBY_INTERVAL).telling(&self.step(&layout).await);
+                return NextStep::after(STANDBY_INTERVAL).with_error_of(&self.step(&layout).await);
             }
-            return next.within(IDLE_INTERVAL).telling(&recovered);
+            return next.within(IDLE_INTERVAL).with_error_of(&recovered);
         }
         if self.driving_member(&layout) != Some(self.me()) {
             return next.within(STANDBY_INTERVAL);
@@ -51,7 +51,7 @@ impl Topology {
             Ok(false) => NextStep::after(STEP_INTERVAL),
             Err(error) => {
                 log::debug!(%error, "failed to decide the next layout; will retry");
-                NextStep::after(STANDBY_INTERVAL).telling(&result)
+                NextStep::after(STANDBY_INTERVAL).with_error_of(&result)
             }
         }
     }
@@ -82,7 +82,7 @@ impl Topology {
     /// Generates the random nonce that distinguishes layouts with the same version number. It is
     /// never zero, because zero marks a first layout.
     pub(super) fn layout_nonce(&self) -> u32 {
-        let random = self.coordinator.site().entropy.next_u64();
+        let random = self.coordinator.context().entropy.next_u64();
         u32::try_from(random >> 32).unwrap_or(u32::MAX).max(1)
     }
 }

@@ -62,7 +62,7 @@ impl Topology {
     async fn run_handoff(&self, seen: &mut FirstSeenLayout) -> NextStep {
         let next = NextStep::called(&self.layout_changed[2]);
         let Ok(layout) = self.coordinator.layout() else { return next.within(SWEEP_INTERVAL) };
-        let now = self.coordinator.site().clock.monotonic();
+        let now = self.coordinator.context().clock.monotonic();
         let since = match *seen {
             Some((version, since)) if version == layout.version() => since,
             _ => now,
@@ -85,7 +85,7 @@ impl Topology {
                 Err(error) => (is_done, result) = (false, Err(error)),
             }
         }
-        next.within(if is_done { SWEEP_INTERVAL } else { RETRY_DELAY }).telling(&result)
+        next.within(if is_done { SWEEP_INTERVAL } else { RETRY_DELAY }).with_error_of(&result)
     }
 
     /// Returns the partitions that this node has left and whose new replicas have all caught up.
@@ -112,7 +112,7 @@ impl Topology {
             return Ok(false);
         }
         let remaining = self.repair.hand_on(partition).await?;
-        let now = self.coordinator.site().clock.monotonic();
+        let now = self.coordinator.context().clock.monotonic();
         let mut state = self.state.lock();
         if remaining > 0 {
             state.handoffs.remove(&partition);
@@ -140,7 +140,7 @@ impl Topology {
     /// copied for a plan that was later cancelled. Returns false if work remains. `since` is the
     /// time at which this node first saw `layout`.
     async fn sweep(&self, layout: &Layout, since: Monotonic) -> Result<bool, ReplicationError> {
-        let now = self.coordinator.site().clock.monotonic();
+        let now = self.coordinator.context().clock.monotonic();
         let swept = self.state.lock().swept;
         let is_leaving = !self.is_swept(layout, None);
         if layout.member(self.me()).is_none() || (is_rebalancing(layout) && !is_leaving) {

@@ -227,7 +227,7 @@ impl Topology {
     /// Waits briefly for the nodes to add, because a node that just started takes a moment to
     /// appear in gossip.
     pub async fn await_newcomers(&self, request: &StageRequest) {
-        let clock = Arc::clone(&self.coordinator.site().clock);
+        let clock = Arc::clone(&self.coordinator.context().clock);
         let until = deadline_in(&*clock, NEW_NODE_TIMEOUT);
         let names = request.wishes.iter().filter_map(|requested| match requested {
             StagedChange::Add { node } | StagedChange::Replace { by: node, .. } => Some(node),
@@ -483,7 +483,7 @@ impl Topology {
                 members.insert(member.node, member.clone());
             }
         }
-        let at = self.coordinator.site().clock.wall().0;
+        let at = self.coordinator.context().clock.wall().0;
         let version = LayoutVersion(layout.version().0.saturating_add(1));
         let mut next = with_rebalance_change(layout, |rebalance| {
             // Cancelling a plan that replaced an automatic plan must not undo the automatic plan.

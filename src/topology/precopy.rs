@@ -64,7 +64,7 @@ impl Topology {
             // Wait for the registry, because a replica rejects writes to unknown buckets.
             return next.within(RETRY_DELAY);
         }
-        let now = self.coordinator.site().clock.monotonic();
+        let now = self.coordinator.context().clock.monotonic();
         let is_due = |partition: &Partition| {
             let since = self.state.lock().precopied.get(partition).copied();
             since.is_none_or(|since| now.since(since) >= REFRESH_INTERVAL)
@@ -93,7 +93,7 @@ impl Topology {
         partition: Partition,
         result: Result<PrecopyResult, ReplicationError>,
     ) {
-        let now = self.coordinator.site().clock.monotonic();
+        let now = self.coordinator.context().clock.monotonic();
         let mut state = self.state.lock();
         let reason = match result {
             Ok(PrecopyResult::Complete) => {

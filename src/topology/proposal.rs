@@ -167,7 +167,7 @@ impl Topology {
             row,
             n: 0,
             era: LAYOUT_BUCKET_EPOCH,
-            begun: self.coordinator.site().now(),
+            begun: self.coordinator.context().now(),
             tombstone: LayoutRow::new(LayoutVersion(0), Vec::new()),
             keeps_base: false,
         }

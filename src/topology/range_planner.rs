@@ -76,7 +76,7 @@ impl Topology {
                     Err(TopologyError::Overtaken) => Ok(()),
                     result => result,
                 };
-                Some(NextStep::after(INTERVAL).telling(&result))
+                Some(NextStep::after(INTERVAL).with_error_of(&result))
             }
             .boxed()
         };
@@ -93,7 +93,7 @@ impl Topology {
             probe::sometimes("a bucket gets another number of metadata replicas");
             *deferred = None;
         }
-        let now = self.coordinator.site().clock.monotonic();
+        let now = self.coordinator.context().clock.monotonic();
         let is_due = deferred.is_none_or(|since| now.since(since) >= RETRY_DELAY);
         if !layout.splits().needs_placement || !is_due || self.repair.progress().paused {
             return Ok(());
@@ -180,7 +180,7 @@ impl Topology {
         rebalance.history.drain(..surplus);
         rebalance.history.push(CommittedPlan {
             version: LayoutVersion(layout.version().0.saturating_add(1)),
-            at: self.coordinator.site().clock.wall().0,
+            at: self.coordinator.context().clock.wall().0,
             what: vec![RANGE_PLAN_DESCRIPTION.to_owned()],
         });
         probe::sometimes("a plan places ranges");

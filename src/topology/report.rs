@@ -287,7 +287,7 @@ impl Topology {
             |reassignment: &Reassignment| reassignment.epoch.version() > commit.version;
         let changed = rebalance.shifts.iter().filter(|(_, reassignment)| is_of_plan(reassignment));
         let done = changed.filter(|(partition, _)| !remaining.contains(partition)).count() as u64;
-        let now = self.coordinator.site().clock.wall().0;
+        let now = self.coordinator.context().clock.wall().0;
         let (elapsed, remaining) = (now.saturating_sub(commit.at) / 1_000, remaining.len() as u64);
         let stalled = self.stall_reason(layout, Duration::from_secs(elapsed), done);
         let has_rate = stalled.is_none()

@@ -165,7 +165,7 @@ impl Topology {
     }
 
     pub(super) fn me(&self) -> NodeId {
-        self.coordinator.site().node
+        self.coordinator.context().node
     }
 
     pub(super) fn is_up(&self, node: NodeId) -> bool {
@@ -254,7 +254,7 @@ impl Topology {
         topology_request: &TopologyRequest,
     ) -> Option<TopologyResponse> {
         let request = encode_message(topology_request).ok()?;
-        let deadline = deadline_in(&*self.coordinator.site().clock, REQUEST_TIMEOUT);
+        let deadline = deadline_in(&*self.coordinator.context().clock, REQUEST_TIMEOUT);
         let transport = self.coordinator.transport();
         let response =
             transport.call(node, TOPOLOGY_SERVICE, Message::from(request), deadline).await;

@@ -124,19 +124,19 @@ impl Topology {
         let interval =
             if (1..EXACT_BELOW).contains(&size) { SHORT_INTERVAL } else { SURVEY_INTERVAL };
         let Some(layout) = self.layout_for_splits() else { return next.within(interval) };
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         let started_at = clock.monotonic();
         if state.pending.is_empty() {
             let surveyed = self.survey(&layout, size, state).await;
             if let Err(error) = &surveyed {
                 log::warn!(%error, "failed to measure the index shards; will retry");
-                return next.within(interval).telling(&surveyed);
+                return next.within(interval).with_error_of(&surveyed);
             }
         }
         let pause = interval.max(clock.monotonic().since(started_at) * SURVEY_TIME_DIVISOR);
         let proposed = self.propose_pending(&mut state.pending).await;
         next.within(if state.pending.is_empty() { pause } else { SHORT_INTERVAL })
-            .telling(&proposed)
+            .with_error_of(&proposed)
     }
 
     /// Finds the ranges to remove and the segments to split.

@@ -26,7 +26,7 @@ fn longest_pause(active: Duration, done: u64, parallel: u64) -> Duration {
 impl Topology {
     /// Records when this node first saw this layout version. Each step of a plan is a new version.
     pub(super) fn record_layout_version(&self, layout: &Layout) {
-        let now = self.coordinator.site().clock.monotonic();
+        let now = self.coordinator.context().clock.monotonic();
         let mut state = self.state.lock();
         if state.last_step.is_none_or(|(version, _)| version != layout.version()) {
             state.last_step = Some((layout.version(), now));
@@ -60,7 +60,7 @@ impl Topology {
             return None;
         }
         let (version, since) = self.state.lock().last_step?;
-        let idle = self.coordinator.site().clock.monotonic().since(since);
+        let idle = self.coordinator.context().clock.monotonic().since(since);
         let parallel = (layout.members().len() * CONCURRENT_COPIES) as u64;
         if version != layout.version() || idle <= STALL_MIN {
             return None;

@@ -42,7 +42,7 @@ impl Topology {
     /// Returns the partitions in which this node's replica does not count, excluding joins that are
     /// about to finish.
     pub(super) fn own_uncounted(&self, layout: &Layout) -> BTreeSet<Partition> {
-        let (me, now) = (self.me(), self.coordinator.site().clock.monotonic());
+        let (me, now) = (self.me(), self.coordinator.context().clock.monotonic());
         let status = self.coordinator.replica().standings();
         let mut uncounted: BTreeSet<Partition> =
             layout.all_partitions().filter(|it| !status.rebuilt.has(*it)).collect();

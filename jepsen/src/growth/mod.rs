@@ -332,7 +332,7 @@ impl Run<'_> {
             running.context.history().finish()?;
             self.violations.extend(running.context.violations());
         }
-        self.violations.extend(self.cluster.fallen());
+        self.violations.extend(self.cluster.unexpected_exits());
         Ok(())
     }
 

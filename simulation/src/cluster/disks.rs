@@ -63,7 +63,7 @@ impl Cluster {
                 DiskCommand::Replace => disks.replace(&path).await,
             };
         };
-        node.seams.tasks.spawn("operator", Box::pin(work)).detach();
+        node.environment().tasks.spawn("operator", Box::pin(work)).detach();
     }
 
     /// Waits until all recoverable data has been moved off failed and retiring disks.
@@ -106,7 +106,7 @@ impl Cluster {
                 return Ok(false);
             }
         }
-        let (disks, rows) = (node.blobs.segments(), self.rows(node.coordinator.site().node));
+        let (disks, rows) = (node.blobs.segments(), self.rows(node.coordinator.context().node));
         let queued = rows.keys().filter(|(family, _)| *family == Family::Fetches).count();
         let left: u64 = disks.facts().iter().filter_map(|disk| disk.extents_left).sum();
         Ok(disks.to_empty().iter().all(|disk| disk.is_out) && (1..=queued as u64).contains(&left))

@@ -158,7 +158,8 @@ impl Cluster {
         }
         let index = self.seed.of("operator").with(number).between(0, running.len() as u64 - 1);
         let node = Arc::clone(&running[usize::try_from(index).unwrap_or_default()]);
-        let (tasks, trace) = (Arc::clone(&node.seams.tasks), Arc::clone(self.world.trace()));
+        let (tasks, trace) =
+            (Arc::clone(&node.environment().tasks), Arc::clone(self.world.trace()));
         let fault = self.retarget(fault);
         let operator = async move {
             let outcome = match apply_change(&node, fault).await {
@@ -167,7 +168,7 @@ impl Cluster {
                 Err(TopologyError::Dangerous(_)) => "change of members endangers",
                 Err(_) => "change of members unknown",
             };
-            trace.record(Event::at(node.coordinator.site().node, "fault", number, outcome));
+            trace.record(Event::at(node.coordinator.context().node, "fault", number, outcome));
         };
         tasks.spawn("operator", Box::pin(operator)).detach();
     }
@@ -257,8 +258,8 @@ async fn apply_change(node: &Node, fault: Fault) -> Result<(), TopologyError> {
 async fn register_code(node: &Node, fault: Fault) -> Result<(), TopologyError> {
     let code = format!("2+{}", fault.amount).parse::<Code>();
     let code = code.map_err(|error| TopologyError::Refused(error.to_string()))?;
-    for bucket in node.directory.buckets() {
-        let changed = node.directory.change_settings(&bucket, SettingsChange::Code(code)).await;
+    for bucket in node.registry().buckets() {
+        let changed = node.registry().change_settings(&bucket, SettingsChange::Code(code)).await;
         changed.map_err(|error| TopologyError::Refused(error.to_string()))?;
     }
     Ok(())

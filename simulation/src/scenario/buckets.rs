@@ -160,7 +160,7 @@ async fn check_buckets(cluster: &Arc<Cluster>, state: &State) -> anyhow::Result<
     let nodes = cluster.all_up(Duration::from_secs(30)).await?;
     let views: Vec<BTreeMap<BucketId, Arc<BucketRecord>>> = nodes
         .iter()
-        .map(|node| node.directory.buckets().into_iter().map(|b| (b.id, b)).collect())
+        .map(|node| node.registry().buckets().into_iter().map(|b| (b.id, b)).collect())
         .collect();
     let ids = |buckets: &BTreeMap<BucketId, _>| buckets.keys().copied().collect::<Vec<_>>();
     if let Some(other) = views.iter().find(|other| ids(other) != ids(&views[0])) {
@@ -246,7 +246,7 @@ impl Client {
     async fn operate(&self) {
         let index = usize::try_from(self.entropy.below(NAMES.len() as u64)).unwrap_or_default();
         let name = NAMES[index];
-        let Some(bucket) = self.node.directory.bucket(name) else {
+        let Some(bucket) = self.node.registry().bucket(name) else {
             return self.create(name).await;
         };
         match self.entropy.below(10) {
@@ -262,12 +262,12 @@ impl Client {
         let owner = OwnerId("owner".to_owned());
         let request = CreateBucket::new(name, owner, self.state.level);
         let request = CreateBucket { n: Some(self.state.replication_factor), ..request };
-        let created = self.node.directory.create_bucket(request).await;
+        let created = self.node.registry().create_bucket(request).await;
         self.count(if created.is_ok() { "bucket created" } else { "bucket not created" });
     }
 
     async fn delete_bucket(&self, bucket: &BucketRecord) {
-        let outcome = match self.node.directory.delete_bucket(bucket).await {
+        let outcome = match self.node.registry().delete_bucket(bucket).await {
             Ok(()) => "bucket deleted",
             Err(RegistryError::BucketNotEmpty) => "bucket not empty",
             Err(_) => "bucket not deleted",

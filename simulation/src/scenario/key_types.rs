@@ -187,7 +187,7 @@ async fn run_phases(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> 
 
     let nodes = cluster.all_up(Duration::from_secs(30)).await?;
     let node = nodes.last().context("a cluster needs at least one node")?;
-    let bucket = node.directory.bucket(BUCKET).context("the bucket does not exist")?;
+    let bucket = node.registry().bucket(BUCKET).context("the bucket does not exist")?;
     wait_for_reclamation(state, node, (&bucket, table, level)).await?;
     let marker = Operation { process: NEMESIS.into(), f: FINAL_READS.into(), ..<_>::default() };
     state.record(&marker, Kind::Info);
@@ -235,10 +235,14 @@ struct Client {
 
 impl Client {
     async fn work(self) {
-        let entropy = self.node.seams.entropy.fork("client");
+        let entropy = self.node.environment().entropy.fork("client");
         loop {
-            self.node.seams.clock.sleep(Duration::from_millis(50 + entropy.below(500))).await;
-            match (self.state.phase.stage(), self.node.directory.bucket(BUCKET)) {
+            self.node
+                .environment()
+                .clock
+                .sleep(Duration::from_millis(50 + entropy.below(500)))
+                .await;
+            match (self.state.phase.stage(), self.node.registry().bucket(BUCKET)) {
                 (Phase::Faults, Some(bucket)) => Box::pin(self.step(&bucket, &*entropy)).await,
                 (Phase::After, _) => return,
                 _ => {}

@@ -159,16 +159,20 @@ struct Client {
 
 impl Client {
     fn bucket(&self) -> Result<Arc<BucketRecord>, CatalogError> {
-        self.node.directory.bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)
+        self.node.registry().bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)
     }
 
     fn random(&self, below: usize) -> usize {
-        usize::try_from(self.node.seams.entropy.below(below as u64)).unwrap_or_default()
+        usize::try_from(self.node.environment().entropy.below(below as u64)).unwrap_or_default()
     }
 
     async fn work(self) {
         while self.state.phase.stage() != Phase::After {
-            self.node.seams.clock.sleep(Duration::from_millis(100 + self.random(300) as u64)).await;
+            self.node
+                .environment()
+                .clock
+                .sleep(Duration::from_millis(100 + self.random(300) as u64))
+                .await;
             let targets: Vec<Target> =
                 self.state.history.lock().targets.iter().map(|(target, _)| *target).collect();
             if self.state.phase.stage() != Phase::Faults || targets.is_empty() {
@@ -307,7 +311,7 @@ async fn run_phases(
             let bucket = client.bucket()?;
             Ok(client
                 .node
-                .directory
+                .registry()
                 .set_versioning(&bucket, Versioning::Enabled)
                 .await
                 .map(drop)?)

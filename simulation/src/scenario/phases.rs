@@ -139,7 +139,7 @@ async fn create_bucket(
     };
     let mut last_error = String::new();
     for _ in 0..50 {
-        match first.directory.create_bucket(request.clone()).await {
+        match first.registry().create_bucket(request.clone()).await {
             Ok(_) => return Ok(()),
             // Gossip may not report all nodes as up yet.
             Err(error) => last_error = error.to_string(),

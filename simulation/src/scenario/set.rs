@@ -156,8 +156,8 @@ async fn wait_until_readable(cluster: &Arc<Cluster>, state: &Arc<State>) -> anyh
     let time = cluster.world().time();
     let until = time.elapsed() + RECOVERY_TIMEOUT;
     for node in cluster.all_up(Duration::from_secs(30)).await? {
-        let clock: Arc<dyn Clock> = Arc::clone(&node.seams.clock);
-        let entropy: Arc<dyn Entropy> = node.seams.entropy.fork("audit");
+        let clock: Arc<dyn Clock> = Arc::clone(&node.environment().clock);
+        let entropy: Arc<dyn Entropy> = node.environment().entropy.fork("audit");
         let client = Client { state: Arc::clone(state), node, clock, entropy };
         while let Err(error) = client.read_all().await {
             if time.elapsed() >= until {
@@ -207,7 +207,7 @@ impl Client {
                 Some(true) => {}
                 Some(false) => return,
             }
-            let Some(bucket) = self.node.directory.bucket(BUCKET) else { continue };
+            let Some(bucket) = self.node.registry().bucket(BUCKET) else { continue };
             let deadline = deadline_in(&*self.clock, OPERATION_TIMEOUT);
             let added = Box::pin(self.add_one(&bucket));
             if timeout_at(&*self.clock, deadline, added).await.is_none() {
@@ -270,7 +270,7 @@ impl Client {
                 Some(true) => {}
                 Some(false) => return,
             }
-            let Some(bucket) = self.node.directory.bucket(BUCKET) else { continue };
+            let Some(bucket) = self.node.registry().bucket(BUCKET) else { continue };
             let outcome = match Box::pin(self.list_once(&bucket)).await {
                 Ok(_) => "listed",
                 Err(_) => "list failed",
@@ -303,7 +303,7 @@ impl Client {
             }
         }
         if let Some(missing) = expected.difference(&seen).next() {
-            let via = self.node.coordinator.site().node.short();
+            let via = self.node.coordinator.context().node.short();
             let at = self.clock.wall().0 % 1_000_000;
             self.state.record_violation(format!(
                 "I2: element {missing} is not listed via {via} ({at} ms)"
@@ -332,7 +332,7 @@ impl Client {
 
     /// Reads every acknowledged element and verifies its content.
     async fn read_all(&self) -> anyhow::Result<()> {
-        let bucket = self.node.directory.bucket(BUCKET).context("the bucket does not exist")?;
+        let bucket = self.node.registry().bucket(BUCKET).context("the bucket does not exist")?;
         self.list_once(&bucket).await?;
         let elements: Vec<(u64, Element)> = {
             let ledger = self.state.ledger.lock();

@@ -10,7 +10,7 @@ use super::{TestCluster, with_cluster};
 
 async fn new_account(harness: &TestCluster) -> OwnerId {
     harness.sleep(5).await;
-    harness.node(1).directory.create_credential("team", None).await.unwrap().owner.clone()
+    harness.node(1).registry().create_credential("team", None).await.unwrap().owner.clone()
 }
 
 async fn add_user(registry: &Registry, owner: &OwnerId, name: &str) -> bool {
@@ -37,7 +37,7 @@ fn concurrent_changes_through_all_nodes_lose_no_acknowledged_user() {
 
         let changes = names.iter().zip((1..=3).cycle()).map(|(name, via)| {
             let (node, owner) = (harness.node(via), &owner);
-            async move { add_user(&node.directory, owner, name).await.then_some(name) }
+            async move { add_user(node.registry(), owner, name).await.then_some(name) }
         });
         let acknowledged: Vec<&String> = join_all(changes).await.into_iter().flatten().collect();
 
@@ -45,7 +45,7 @@ fn concurrent_changes_through_all_nodes_lose_no_acknowledged_user() {
         for (number, name) in (1..=3).flat_map(|it| acknowledged.iter().map(move |name| (it, name)))
         {
             assert!(
-                harness.node(number).directory.principal(name, None).is_ok(),
+                harness.node(number).registry().principal(name, None).is_ok(),
                 "{number} {name}"
             );
         }
@@ -56,22 +56,22 @@ fn concurrent_changes_through_all_nodes_lose_no_acknowledged_user() {
 fn node_that_missed_changes_defers_new_tokens_and_then_learns_of_revocations() {
     with_cluster(3, 2, |harness| async move {
         let (owner, first, third) = (new_account(&harness).await, harness.node(1), harness.node(3));
-        assert!(add_user(&first.directory, &owner, "ann").await);
-        let revoked = session_of(&first.directory, "ann");
+        assert!(add_user(first.registry(), &owner, "ann").await);
+        let revoked = session_of(first.registry(), "ann");
         let at_third = |session: &SessionCredentials| {
-            third.directory.principal(&session.access_key_id, Some(&session.token.0)).err()
+            third.registry().principal(&session.access_key_id, Some(&session.token.0)).err()
         };
         assert_eq!(at_third(&revoked), None);
 
         harness.partition(&[1, 2], &[3]);
         harness.sleep(15).await;
         let revoke = first
-            .directory
+            .registry()
             .change_account(&owner, |it| it.revoke_sessions(IdentityKind::User, "ann"));
         revoke.await.unwrap();
-        let fresh = session_of(&first.directory, "ann");
+        let fresh = session_of(first.registry(), "ann");
         assert_eq!(at_third(&fresh), Some(PrincipalError::Behind));
-        assert!(!add_user(&third.directory, &owner, "bob").await, "a minority changed the account");
+        assert!(!add_user(third.registry(), &owner, "bob").await, "a minority changed the account");
 
         harness.heal(&[1, 2], &[3]);
         harness.sleep(20).await;

@@ -97,7 +97,7 @@ impl TestCluster {
         let request = CreateBucket::new(name, owner, level);
         let first = self.node(1);
         for _ in 0..100 {
-            if let Ok(bucket) = first.directory.create_bucket(request.clone()).await {
+            if let Ok(bucket) = first.registry().create_bucket(request.clone()).await {
                 return bucket;
             }
             self.world().time().sleep(Duration::from_millis(100)).await;
@@ -213,7 +213,7 @@ fn wiped_member_does_not_count_toward_quorums_until_rebuilt() {
         assert_eq!((now.node, now.cluster), (before.node, before.cluster));
         assert!(now.disk != before.disk && now.boot > before.boot + 1_000 && now.rebuilding);
         assert!(
-            wiped.directory.bucket("tests").is_some(),
+            wiped.registry().bucket("tests").is_some(),
             "the node must have restored the registry"
         );
         // Two of three replicas accept the write, but one of them is rebuilding and does not count.
@@ -248,7 +248,7 @@ fn skewed_node_does_not_timestamp_sloppy_writes() {
         harness.world().wall(World::node_id(1)).unwrap().jump(20_000);
         harness.sleep(8).await;
 
-        let true_time = harness.node(2).seams.clock.wall().0;
+        let true_time = harness.node(2).environment().clock.wall().0;
         let timestamp = put(&harness.node(1), &bucket, "k", 100).await.unwrap().head.modified.0;
         assert!(timestamp.abs_diff(true_time) < 5_000, "{timestamp} is not near {true_time}");
 
@@ -272,7 +272,7 @@ fn corrected_clock_does_not_block_writes_to_a_single_replica() {
         let name = "alone".parse().unwrap();
         let owner = OwnerId("o".to_owned());
         let request = CreateBucket { n: Some(1), ..CreateBucket::new(name, owner, Level::Strict) };
-        let registry = harness.node(1).directory.clone();
+        let registry = harness.node(1).registry().clone();
         let bucket = loop {
             match registry.create_bucket(request.clone()).await {
                 Ok(bucket) => break bucket,
@@ -300,7 +300,7 @@ fn node_with_a_slow_clock_forwards_writes() {
         harness.world().wall(World::node_id(1)).unwrap().jump(-60_000);
         harness.sleep(8).await;
 
-        let true_time = harness.node(2).seams.clock.wall().0;
+        let true_time = harness.node(2).environment().clock.wall().0;
         for bucket in [&strict, &eventual] {
             for key in ["a", "b", "c"] {
                 let put = put(&harness.node(1), bucket, key, 100).await.unwrap();
@@ -388,7 +388,7 @@ fn write_with_stale_bucket_settings_is_retried_with_the_new_settings() {
         let old = harness.bucket(Level::Eventual).await;
         put(&harness.node(2), &old, "k", 100).await.unwrap();
 
-        let new = harness.node(3).directory.set_level(&old, Level::Strict).await.unwrap();
+        let new = harness.node(3).registry().set_level(&old, Level::Strict).await.unwrap();
         let receipt = put(&harness.node(2), &old, "k", 200).await.unwrap();
 
         assert_eq!((new.epoch, new.level), (old.epoch + 1, Level::Strict));
@@ -409,7 +409,7 @@ fn sloppy_level_change_needs_all_members_and_names_the_missing_one() {
         harness.crash(3);
         harness.sleep(4).await;
 
-        let rejected = harness.node(1).directory.set_level(&bucket, Level::All).await.unwrap_err();
+        let rejected = harness.node(1).registry().set_level(&bucket, Level::All).await.unwrap_err();
 
         let RegistryError::Unavailable { outcome, reason } = rejected else { panic!("{rejected}") };
         assert_eq!(outcome, Outcome::None);
@@ -424,7 +424,7 @@ async fn set_level(
     bucket: &BucketRecord,
     level: Level,
 ) -> Arc<BucketRecord> {
-    let registry = harness.node(1).directory.clone();
+    let registry = harness.node(1).registry().clone();
     loop {
         match registry.set_level(bucket, level).await {
             Ok(bucket) => return bucket,
@@ -437,7 +437,7 @@ async fn set_level(
 fn bucket_counts_as_sloppy_until_all_members_know_its_new_level() {
     with_cluster(3, 30, |harness| async move {
         let bucket = harness.bucket(Level::Eventual).await;
-        let registry = harness.node(1).directory.clone();
+        let registry = harness.node(1).registry().clone();
         harness.partition(&[3], &[1, 2]);
         let first = registry.set_level(&bucket, Level::Strict).await.unwrap_err();
         assert!(
@@ -472,7 +472,7 @@ fn majority_cannot_prove_a_recently_sloppy_bucket_empty() {
         let strict = set_level(&harness, &bucket, Level::Strict).await;
         harness.partition(&[3], &[1, 2]);
         harness.sleep(6).await;
-        let registry = harness.node(1).directory.clone();
+        let registry = harness.node(1).registry().clone();
 
         let early = registry.delete_bucket(&strict).await;
 
@@ -496,13 +496,13 @@ fn repaired_formerly_sloppy_bucket_can_be_deleted_with_a_member_down() {
         let bucket = harness.bucket(Level::Quorum).await;
         let strict = set_level(&harness, &bucket, Level::Strict).await;
         let node = harness.node(1);
-        let since = node.coordinator.site().now();
+        let since = node.coordinator.context().now();
         node.repair.inventory(OperatorCommand::Start { partition: None, since }).await.unwrap();
         harness.sleep(300).await;
         harness.crash(3);
         harness.sleep(6).await;
 
-        node.directory.delete_bucket(&strict).await.unwrap();
+        node.registry().delete_bucket(&strict).await.unwrap();
     });
 }
 
@@ -516,7 +516,7 @@ fn deleted_bucket_is_collected_after_name_reuse_and_restart() {
         let mut body = ReadyBody::new(vec![7; 30_000]);
         catalog.uploads().put_part(&old, &key, upload, 1, &mut body).await.unwrap();
         catalog.uploads().abort(&old, &key, upload).await.unwrap();
-        catalog.directory().delete_bucket(&old).await.unwrap();
+        catalog.registry().delete_bucket(&old).await.unwrap();
         let new = harness.bucket(Level::Strict).await;
         assert_ne!(old.id, new.id);
         (1..=3).for_each(|number| harness.crash(number));
@@ -542,7 +542,7 @@ fn changes_to_a_deleted_bucket_do_not_affect_its_successor() {
     with_cluster(3, 25, |harness| async move {
         let old = harness.bucket(Level::Strong).await;
         let node = harness.node(2);
-        let registry = &node.directory;
+        let registry = node.registry();
         registry.delete_bucket(&old).await.unwrap();
         let new = harness.bucket(Level::Strong).await;
         assert_ne!(old.id, new.id);
@@ -566,7 +566,7 @@ fn sloppy_bucket_must_become_strict_before_strong() {
     with_cluster(3, 6, |harness| async move {
         let bucket = harness.bucket(Level::Quorum).await;
         let node = harness.node(1);
-        let registry = &node.directory;
+        let registry = node.registry();
 
         let rejected = registry.set_level(&bucket, Level::Strong).await.unwrap_err();
         assert!(
@@ -577,7 +577,7 @@ fn sloppy_bucket_must_become_strict_before_strong() {
         let early = registry.set_level(&bucket, Level::Strong).await.unwrap_err();
         assert!(matches!(&early, RegistryError::Refused { reason } if reason.contains("repair")));
 
-        let since = node.coordinator.site().now();
+        let since = node.coordinator.context().now();
         node.repair.inventory(OperatorCommand::Start { partition: None, since }).await.unwrap();
         let strong = loop {
             match registry.set_level(&bucket, Level::Strong).await {
@@ -606,7 +606,7 @@ async fn complete_and_disconnect(
     let part = catalog.uploads().put_part(bucket, &key, upload, 1, &mut body).await.unwrap();
     let named = vec![CompletedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
     let completing = std::pin::pin!(catalog.uploads().complete(bucket, &key, upload, named.into()));
-    let sleep = node.seams.clock.sleep(timeout);
+    let sleep = node.environment().clock.sleep(timeout);
     drop(futures_util::future::select(completing, sleep).await);
     upload
 }
@@ -967,7 +967,7 @@ async fn crash_completion_at(
     let work = async move {
         drop(catalog.uploads().complete(&bucket, &key, upload, parts.into()).await);
     };
-    harness.node(1).seams.tasks.spawn("completion", Box::pin(work)).detach();
+    harness.node(1).environment().tasks.spawn("completion", Box::pin(work)).detach();
     while harness.cluster.node(node).is_some() {
         harness.world().time().sleep(Duration::from_millis(10)).await;
     }
@@ -1005,7 +1005,7 @@ fn a_repeated_completion_replaces_no_later_version() {
             let (upload, named) = crash_before_marking_upload(&harness, &bucket).await;
             let catalog = harness.node(2).catalog.clone();
             let bucket = loop {
-                match catalog.directory().set_versioning(&bucket, versioning).await {
+                match catalog.registry().set_versioning(&bucket, versioning).await {
                     Ok(bucket) => break bucket,
                     Err(_) => harness.sleep(1).await,
                 }
@@ -1288,7 +1288,7 @@ fn reader_of_an_overwritten_object_gets_the_full_grace_period() {
 fn versioning_is_acknowledged_only_when_no_quorum_can_write_without_it() {
     with_cluster(5, 31, |harness| async move {
         let bucket = harness.bucket(Level::Strong).await;
-        let registry = harness.node(1).directory.clone();
+        let registry = harness.node(1).registry().clone();
         harness.partition(&[4, 5], &[1, 2, 3]);
 
         for _ in 0..3 {
@@ -1309,8 +1309,7 @@ fn null_version_is_deleted_permanently_after_versioning_is_enabled() {
         let before = harness.bucket(Level::Strong).await;
         put(&harness.node(1), &before, "k", 100).await.unwrap();
         let (catalog, key) = (harness.node(2).catalog.clone(), Key::new("k").unwrap());
-        let bucket =
-            catalog.directory().set_versioning(&before, Versioning::Enabled).await.unwrap();
+        let bucket = catalog.registry().set_versioning(&before, Versioning::Enabled).await.unwrap();
 
         // This request uses the bucket settings from before versioning was enabled.
         let deletion =
@@ -1362,7 +1361,7 @@ fn slow_clock_blocks_the_change_from_sloppy_to_strong() {
         let bucket = harness.bucket(Level::Quorum).await;
         harness.world().wall(World::node_id(1)).unwrap().jump(-60_000);
         harness.sleep(8).await;
-        let registry = harness.node(2).directory.clone();
+        let registry = harness.node(2).registry().clone();
         registry.set_level(&bucket, Level::Strict).await.unwrap();
 
         let rejected = registry.set_level(&bucket, Level::Strong).await.unwrap_err();
@@ -1397,11 +1396,11 @@ fn concurrent_init_on_all_nodes_creates_one_cluster() {
 fn root_credential_is_created_once_and_keeps_its_owner_id_when_rotated() {
     with_cluster(3, 2, |harness| async move {
         let nodes = [1, 2, 3].map(|number| harness.node(number));
-        let creations = nodes.iter().map(|node| node.directory.keep_root("ada", "12345678"));
+        let creations = nodes.iter().map(|node| node.registry().keep_root("ada", "12345678"));
         for created in join_all(creations).await {
             created.unwrap();
         }
-        let registry = &nodes[0].directory;
+        let registry = &nodes[0].registry();
         let owner = registry.credential("ada").unwrap().owner.clone();
 
         assert_eq!(registry.keep_root("ada", "12345678").await.unwrap(), RootChange::None);
@@ -1411,8 +1410,8 @@ fn root_credential_is_created_once_and_keeps_its_owner_id_when_rotated() {
         assert_eq!(registry.end_former_roots("bob").await.unwrap(), ["ada"]);
 
         for node in &nodes {
-            assert!(node.directory.credential("ada").is_none());
-            assert_eq!(node.directory.credential_of(&owner).unwrap().access_key_id, "bob");
+            assert!(node.registry().credential("ada").is_none());
+            assert_eq!(node.registry().credential_of(&owner).unwrap().access_key_id, "bob");
         }
     });
 }

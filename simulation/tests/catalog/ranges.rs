@@ -132,7 +132,7 @@ fn usage_quotas_and_listings_cover_ranges_that_split_and_move() {
         assert_eq!(list(&harness, &bucket, "").await, (0..KEYS).map(name).collect::<Vec<_>>());
         assert_eq!(list(&harness, &bucket, "/").await, ["0/", "1/", "2/"]);
         let quota = SettingsChange::Quota(Quota { bytes: None, objects: Some(KEYS as u64 + 1) });
-        let bucket = node.directory.change_settings(&bucket, quota).await.unwrap();
+        let bucket = node.registry().change_settings(&bucket, quota).await.unwrap();
         put(&node, &bucket, &name(KEYS), 100).await.unwrap();
         let rejected = put(&node, &bucket, "too many", 100).await;
         assert!(matches!(rejected, Err(CatalogError::QuotaExceeded { .. })), "{rejected:?}");
@@ -142,7 +142,7 @@ fn usage_quotas_and_listings_cover_ranges_that_split_and_move() {
             node.catalog.delete_object(&bucket, &key(number), deletion).await.unwrap();
         }
         assert_eq!(list(&harness, &bucket, "/").await, ["3/"]);
-        let deleted = node.directory.delete_bucket(&bucket).await;
+        let deleted = node.registry().delete_bucket(&bucket).await;
         assert!(matches!(deleted, Err(RegistryError::BucketNotEmpty)), "{deleted:?}");
     });
 }
@@ -152,7 +152,7 @@ fn lifecycle_rules_reach_the_versions_and_uploads_of_every_range() {
     let collection = GcSettings { lifecycle_day: Duration::from_secs(40), ..options().collection };
     with_options(ClusterOptions { collection, ..options() }, 2, |harness| async move {
         let (bucket, node) = (filled_bucket(&harness, 60, 100).await, harness.node(1));
-        let bucket = node.directory.set_versioning(&bucket, Versioning::Enabled).await.unwrap();
+        let bucket = node.registry().set_versioning(&bucket, Versioning::Enabled).await.unwrap();
         let uploads = node.catalog.uploads();
         for number in 0..60 {
             put(&node, &bucket, &name(number), 100).await.unwrap();
@@ -176,7 +176,7 @@ fn lifecycle_rules_reach_the_versions_and_uploads_of_every_range() {
             ..LifecycleRule::default()
         };
         let rules = SettingsChange::Lifecycle(vec![rule], SmallObjectRule::default());
-        node.directory.change_settings(&bucket, rules).await.unwrap();
+        node.registry().change_settings(&bucket, rules).await.unwrap();
         harness.sleep(100).await;
 
         assert_eq!(counts().await, (0, 180, 0), "each key gets exactly one delete marker");

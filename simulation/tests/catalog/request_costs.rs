@@ -241,7 +241,7 @@ fn creating_a_bucket_does_not_read_other_buckets() {
         let create = async |via: u8, number: u32| {
             let name = format!("bucket-{number}").parse().unwrap();
             let request = CreateBucket::new(name, OwnerId("o".to_owned()), Level::Strong);
-            harness.node(via).directory.create_bucket(request).await.unwrap();
+            harness.node(via).registry().create_bucket(request).await.unwrap();
         };
         for number in 0..REQUESTS {
             create(1, number).await;

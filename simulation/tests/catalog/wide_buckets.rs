@@ -78,7 +78,7 @@ async fn widened_bucket(harness: &TestCluster, code: Code) -> Arc<BucketRecord> 
         assert!(second < 900, "the bucket is not widened");
         harness.sleep(1).await;
     }
-    node.directory.bucket("tests").unwrap()
+    node.registry().bucket("tests").unwrap()
 }
 
 /// Returns the number of nodes that store each extent.

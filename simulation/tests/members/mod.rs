@@ -60,7 +60,7 @@ impl TestCluster {
             Self { cluster, levels: [("strict", Level::Strict), ("strong", Level::Strong)] };
         for (name, level) in harness.levels {
             let request = CreateBucket::new(name.parse().unwrap(), OwnerId("o".to_owned()), level);
-            let registry = harness.node(1).directory.clone();
+            let registry = harness.node(1).registry().clone();
             while registry.create_bucket(request.clone()).await.is_err()
                 && registry.bucket(name).is_none()
             {
@@ -86,7 +86,7 @@ impl TestCluster {
 
     async fn bucket(&self, via: u8, name: &str) -> Arc<BucketRecord> {
         for _ in 0..60 {
-            if let Some(bucket) = self.node(via).directory.bucket(name) {
+            if let Some(bucket) = self.node(via).registry().bucket(name) {
                 return bucket;
             }
             self.sleep(1_000).await;

@@ -147,7 +147,7 @@ fn new_partitions_inherit_the_watermarks_even_if_a_node_skips_layouts() {
     run(3, 3, async |harness| {
         let (first, status) =
             (harness.layout(1), || harness.node(1).coordinator.replica().standings().clone());
-        let now = harness.node(1).coordinator.site().now();
+        let now = harness.node(1).coordinator.context().now();
         for partition in first.all_partitions() {
             // Each partition has its own times, so that a wrong parent is detected.
             let fence = HybridTime(now.0 - 1 - u64::from(partition.0));

@@ -65,7 +65,7 @@ fn write_missed_by_one_replica_is_readable_after_a_bucket_change() {
         harness.sleep(5).await;
         harness.isolate(3);
         harness.put(1, "k", "new", WriteCondition::Always).await.unwrap();
-        let registry = harness.node(1).directory.clone();
+        let registry = harness.node(1).registry().clone();
         registry.set_versioning(&harness.bucket, Versioning::Enabled).await.unwrap();
         harness.heal(3, 1);
         harness.heal(3, 2);
@@ -87,7 +87,7 @@ fn gateway_that_missed_enabling_versioning_preserves_the_old_version() {
         harness.sleep(20).await;
         let catalog = harness.node(2).catalog.clone();
         let bucket =
-            catalog.directory().set_versioning(&harness.bucket, Versioning::Enabled).await.unwrap();
+            catalog.registry().set_versioning(&harness.bucket, Versioning::Enabled).await.unwrap();
         harness.start(1).await;
 
         // The node may reject writes until it learns of the change.
@@ -122,7 +122,7 @@ fn uncertain_write_from_before_versioning_does_not_replace_later_writes() {
         assert_ne!(records(1), records(2), "no replica accepted the write");
         let catalog = harness.node(2).catalog.clone();
         let bucket =
-            catalog.directory().set_versioning(&harness.bucket, Versioning::Enabled).await.unwrap();
+            catalog.registry().set_versioning(&harness.bucket, Versioning::Enabled).await.unwrap();
         put_into(&harness, 2, &bucket, ("new", WriteCondition::Always)).await.unwrap();
 
         harness.heal(1, 2);
@@ -140,10 +140,10 @@ fn uncertain_write_from_before_versioning_does_not_replace_later_writes() {
 fn no_member_applies_an_undecided_change() {
     with_cluster(38, Level::Strong, |harness| async move {
         let versioning =
-            |node: u8| harness.node(node).directory.bucket("tests").unwrap().versioning;
+            |node: u8| harness.node(node).registry().bucket("tests").unwrap().versioning;
         let mut undecided = 0;
         for race in 0..60_u64 {
-            let registry = harness.node(1).directory.clone();
+            let registry = harness.node(1).registry().clone();
             let before = versioning(1);
             let wanted = match before {
                 Versioning::Enabled => Versioning::Suspended,
@@ -198,7 +198,7 @@ fn wiped_node_votes_again_despite_concurrent_bucket_changes() {
         harness.start(3).await;
         let has_vote = || harness.node(3).coordinator.replica().electorates().has_vote();
         assert!(!has_vote());
-        let registry = harness.node(1).directory.clone();
+        let registry = harness.node(1).registry().clone();
         for number in 0..5 {
             let (name, owner) = (format!("made-{number}"), OwnerId("o".to_owned()));
             let name = name.parse().unwrap();
@@ -220,7 +220,7 @@ fn wiped_node_votes_again_despite_concurrent_bucket_changes() {
 fn failed_bucket_deletion_advances_the_epoch() {
     with_cluster(37, Level::Strong, |harness| async move {
         harness.put(1, "k", "old", WriteCondition::Always).await.unwrap();
-        let registry = harness.node(2).directory.clone();
+        let registry = harness.node(2).registry().clone();
 
         let rejected = registry.delete_bucket(&harness.bucket).await;
 
@@ -253,11 +253,11 @@ fn bucket_deletion_succeeds_when_another_member_finishes_it() {
         // Waits until the connections between nodes 1 and 2 are lost.
         harness.sleep(10).await;
         let is_fenced = || {
-            let known = harness.node(3).directory.bucket("tests");
+            let known = harness.node(3).registry().bucket("tests");
             known.is_none_or(|known| known.epoch > harness.bucket.epoch)
         };
         let (first, second) =
-            (harness.node(2).directory.clone(), harness.node(1).directory.clone());
+            (harness.node(2).registry().clone(), harness.node(1).registry().clone());
         let take_over = async {
             for attempt in 0.. {
                 assert!(attempt < 3_000, "the bucket deletion never started");
@@ -275,7 +275,7 @@ fn bucket_deletion_succeeds_when_another_member_finishes_it() {
         taken_over.unwrap();
         begun.unwrap();
         for node in 1..=3 {
-            assert!(harness.node(node).directory.bucket("tests").is_none(), "node {node}");
+            assert!(harness.node(node).registry().bucket("tests").is_none(), "node {node}");
         }
     });
 }
@@ -283,7 +283,7 @@ fn bucket_deletion_succeeds_when_another_member_finishes_it() {
 #[test]
 fn deleted_bucket_name_is_reusable_after_purging() {
     with_cluster(32, Level::Strong, |harness| async move {
-        let registry = harness.node(2).directory.clone();
+        let registry = harness.node(2).registry().clone();
         let (name, owner) = ("again".parse().unwrap(), OwnerId("o".to_owned()));
         let request = CreateBucket::new(name, owner, Level::Strong);
         let first = registry.create_bucket(request.clone()).await.unwrap();
@@ -309,14 +309,14 @@ fn buckets_can_change_while_the_first_members_disk_is_failed() {
             let (name, owner) = (format!("made-{via}"), OwnerId("o".to_owned()));
             let name = name.parse().unwrap();
             let request = CreateBucket::new(name, owner, Level::Strong);
-            let created = harness.node(via).directory.create_bucket(request).await;
+            let created = harness.node(via).registry().create_bucket(request).await;
             // The node with the failed disk cannot store the new bucket.
             assert!(created.is_ok() || via == 1, "{created:?}");
         }
-        let rejected = harness.node(2).directory.delete_bucket(&harness.bucket).await;
+        let rejected = harness.node(2).registry().delete_bucket(&harness.bucket).await;
 
         assert!(matches!(rejected, Err(RegistryError::BucketNotEmpty)), "{rejected:?}");
-        let restored = harness.node(3).directory.bucket("tests").unwrap();
+        let restored = harness.node(3).registry().bucket("tests").unwrap();
         put_into(&harness, 3, &restored, ("new", WriteCondition::Always)).await.unwrap();
         harness.cluster.relieve(Fault::at(Kind::SyncError, crate::strong::harness::id(1)));
     });
@@ -335,7 +335,7 @@ fn deleting_a_bucket_removes_its_uploads() {
             [2; 3],
             "each node must store the upload and its part"
         );
-        harness.node(2).directory.delete_bucket(&harness.bucket).await.unwrap();
+        harness.node(2).registry().delete_bucket(&harness.bucket).await.unwrap();
 
         harness.sleep(600).await;
 
@@ -387,13 +387,13 @@ fn no_acknowledged_write_is_lost_while_its_bucket_becomes_strong() {
         for race in 0..60_u64 {
             let (name, owner) = (format!("raced-{race}"), OwnerId("o".to_owned()));
             let request = CreateBucket::new(name.parse().unwrap(), owner, Level::Strict);
-            let bucket = harness.node(1).directory.create_bucket(request).await.unwrap();
+            let bucket = harness.node(1).registry().create_bucket(request).await.unwrap();
             let old = ("old", WriteCondition::Always);
             let seen = put_into(&harness, 1, &bucket, old).await.unwrap();
             let catalog = harness.node(1).catalog.clone();
             let replace = async {
                 let strong = loop {
-                    match catalog.directory().bucket(&name) {
+                    match catalog.registry().bucket(&name) {
                         Some(bucket) if bucket.level == Level::Strong => break bucket,
                         _ => time().sleep(Duration::from_micros(50)).await,
                     }
@@ -406,7 +406,7 @@ fn no_acknowledged_write_is_lost_while_its_bucket_becomes_strong() {
                 put_into(&harness, 2, &bucket, ("plain", WriteCondition::Always)).await
             };
 
-            let change = catalog.directory().set_level(&bucket, Level::Strong);
+            let change = catalog.registry().set_level(&bucket, Level::Strong);
             let (changed, replaced, plain) = futures_util::join!(change, replace, plain);
 
             changed.unwrap();
@@ -431,7 +431,7 @@ fn hinted_writes_after_leaving_strong_supersede_paxos_writes() {
             harness.put(1, name, "decided", WriteCondition::Always).await.unwrap();
         }
         let catalog = harness.node(4).catalog.clone();
-        let bucket = catalog.directory().set_level(&harness.bucket, Level::Quorum).await.unwrap();
+        let bucket = catalog.registry().set_level(&harness.bucket, Level::Quorum).await.unwrap();
         let network = harness.cluster.world().network();
         let links = || [1, 2, 3].into_iter().flat_map(|one| [(one, 4), (one, 5)]);
         for (one, other) in links() {
@@ -480,7 +480,7 @@ fn wiped_node_has_no_vote_whichever_startup_step_is_slow() {
                 0 => Versioning::Enabled,
                 _ => Versioning::Suspended,
             };
-            harness.node(1).directory.set_versioning(&harness.bucket, versioning).await.unwrap();
+            harness.node(1).registry().set_versioning(&harness.bucket, versioning).await.unwrap();
 
             harness.cluster.start(three);
             // Each disk access takes one millisecond, except for one that takes ten seconds.

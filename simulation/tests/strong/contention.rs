@@ -20,7 +20,7 @@ fn contended_register_loses_no_increment_and_fails_no_request() {
         let (name, owner) = ("registers".parse().unwrap(), OwnerId("o".to_owned()));
         let settings = Arc::new(BucketSettings { kv: KvMode::Strong, ..BucketSettings::default() });
         let request = CreateBucket { settings, ..CreateBucket::new(name, owner, Level::Strong) };
-        let bucket = harness.node(1).directory.create_bucket(request).await.unwrap();
+        let bucket = harness.node(1).registry().create_bucket(request).await.unwrap();
         harness.sleep(2).await;
         let read = async |via: u8| {
             let (node, key) = (harness.node(via), key("counter"));

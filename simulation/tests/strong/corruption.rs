@@ -46,7 +46,7 @@ async fn with_a_value(harness: &TestCluster) -> Arc<BucketRecord> {
     let (name, owner) = ("registers".parse().unwrap(), OwnerId("o".to_owned()));
     let settings = Arc::new(BucketSettings { kv: KvMode::Strong, ..BucketSettings::default() });
     let request = CreateBucket { settings, ..CreateBucket::new(name, owner, Level::Strong) };
-    let bucket = harness.node(1).directory.create_bucket(request).await.unwrap();
+    let bucket = harness.node(1).registry().create_bucket(request).await.unwrap();
     put(harness, &bucket, TEXT).await;
     harness.sleep(2).await;
     bucket
@@ -54,7 +54,7 @@ async fn with_a_value(harness: &TestCluster) -> Arc<BucketRecord> {
 
 /// Enables versioning and writes two versions of a key. The older version contains `TEXT`.
 async fn with_an_old_version(harness: &TestCluster) -> TestCluster {
-    let registry = harness.node(1).directory.clone();
+    let registry = harness.node(1).registry().clone();
     let bucket = registry.set_versioning(&harness.bucket, Versioning::Enabled).await.unwrap();
     let harness = TestCluster { cluster: Arc::clone(&harness.cluster), bucket };
     for text in [TEXT, "the current one"] {

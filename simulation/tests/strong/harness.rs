@@ -76,7 +76,7 @@ impl TestCluster {
         let (name, owner) = ("tests".parse().unwrap(), OwnerId("o".to_owned()));
         let request = CreateBucket::new(name, owner, level);
         let bucket = loop {
-            match cluster.node(id(1)).unwrap().directory.create_bucket(request.clone()).await {
+            match cluster.node(id(1)).unwrap().registry().create_bucket(request.clone()).await {
                 Ok(bucket) => break bucket,
                 Err(_) => world.time().sleep(Duration::from_millis(100)).await,
             }

@@ -14,7 +14,7 @@ use crate::strong::harness::{TestCluster, TextBody, key, with_cluster};
 /// Starts an import from each of `origins`, ends any other import, and returns the bucket.
 async fn set_imports(harness: &TestCluster, origins: &[&str]) -> Arc<BucketRecord> {
     let node = harness.node(1);
-    let change = node.directory.change_settings_fenced(&harness.bucket, |settings| {
+    let change = node.registry().change_settings_fenced(&harness.bucket, |settings| {
         let imports = origins.iter().map(|name| ((*name).to_owned(), SubscriptionRules::Import));
         settings.subscriptions.replace(Purpose::Import, imports.collect());
         Ok(())

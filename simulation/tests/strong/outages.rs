@@ -61,7 +61,7 @@ fn with_members<F: Future<Output = ()>>(
 
 async fn create_bucket(cluster: &Cluster, via: u8, name: &str, level: Level) -> Arc<BucketRecord> {
     let request = CreateBucket::new(name.parse().unwrap(), OwnerId("o".to_owned()), level);
-    cluster.node(id(via)).unwrap().directory.create_bucket(request).await.unwrap()
+    cluster.node(id(via)).unwrap().registry().create_bucket(request).await.unwrap()
 }
 
 /// Installs the next layout on `nodes`. `edit` receives the draft and the epoch that it may start.
@@ -143,7 +143,7 @@ impl TestCluster {
     }
 
     async fn enable_versioning(&self) -> Result<Arc<BucketRecord>, RegistryError> {
-        self.node(1).directory.set_versioning(&self.bucket, Versioning::Enabled).await
+        self.node(1).registry().set_versioning(&self.bucket, Versioning::Enabled).await
     }
 }
 
@@ -287,7 +287,7 @@ fn no_replica_purges_if_the_epoch_changes_during_the_round() {
 fn bucket_is_changed_and_deleted_while_two_members_are_down() {
     with_members(5, Level::Strict, |harness| async move {
         harness.take_down(&[3, 5]).await;
-        let registry = harness.node(1).directory.clone();
+        let registry = harness.node(1).registry().clone();
 
         registry.set_level(&harness.bucket, Level::Strong).await.unwrap();
         let versioned = harness.enable_versioning().await.unwrap();
@@ -295,7 +295,7 @@ fn bucket_is_changed_and_deleted_while_two_members_are_down() {
 
         harness.start(3).await;
         harness.sleep(DETECTION).await;
-        assert!(harness.node(3).directory.is_deleted(harness.bucket.id));
+        assert!(harness.node(3).registry().is_deleted(harness.bucket.id));
     });
 }
 
@@ -313,7 +313,7 @@ fn bucket_change_needs_a_majority_of_the_replicas() {
         harness.take_down(&[2, 3]).await;
 
         assert_lacks_replicas(harness.enable_versioning().await);
-        assert_lacks_replicas(harness.node(1).directory.delete_bucket(&harness.bucket).await);
+        assert_lacks_replicas(harness.node(1).registry().delete_bucket(&harness.bucket).await);
     });
 }
 
@@ -322,7 +322,7 @@ fn change_of_a_sloppy_bucket_needs_all_members() {
     with_members(5, Level::Quorum, |harness| async move {
         harness.take_down(&[5]).await;
 
-        let rejected = harness.node(1).directory.set_level(&harness.bucket, Level::Strict).await;
+        let rejected = harness.node(1).registry().set_level(&harness.bucket, Level::Strict).await;
 
         assert!(rejected.unwrap_err().to_string().contains("needs all members"));
     });
@@ -377,7 +377,7 @@ fn joining_replica_has_the_bucket_epoch_before_it_counts() {
             harness.cluster.world().time().sleep(Duration::from_millis(1)).await;
         }
 
-        assert_eq!(joining.directory.bucket("tests").unwrap().epoch, changed.epoch);
+        assert_eq!(joining.registry().bucket("tests").unwrap().epoch, changed.epoch);
     });
 }
 

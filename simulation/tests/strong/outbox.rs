@@ -77,7 +77,7 @@ impl Target {
 
 async fn set_rules(harness: &TestCluster, rules: Vec<(String, SubscriptionRules)>) {
     let node = harness.node(1);
-    let change = node.directory.change_settings_fenced(&harness.bucket, |settings| {
+    let change = node.registry().change_settings_fenced(&harness.bucket, |settings| {
         settings.subscriptions.replace(Purpose::Notification, rules.clone());
         Ok(())
     });
@@ -88,7 +88,7 @@ async fn set_rules(harness: &TestCluster, rules: Vec<(String, SubscriptionRules)
 async fn replicate(harness: &TestCluster) -> Result<Arc<BucketRecord>, RegistryError> {
     let rule = ReplicationRule { enabled: true, delete_markers: true, ..<_>::default() };
     let (node, rules) = (harness.node(1), BTreeMap::from([("t".to_owned(), vec![rule])]));
-    Box::pin(node.directory.set_replication(&harness.bucket, &rules)).await
+    Box::pin(node.registry().set_replication(&harness.bucket, &rules)).await
 }
 
 async fn replication_status(harness: &TestCluster, name: &str) -> Option<ReplicationStatus> {
@@ -99,7 +99,7 @@ async fn replication_status(harness: &TestCluster, name: &str) -> Option<Replica
 }
 
 fn current_bucket(harness: &TestCluster) -> Arc<BucketRecord> {
-    harness.node(1).directory.bucket_by_id(harness.bucket.id).unwrap()
+    harness.node(1).registry().bucket_by_id(harness.bucket.id).unwrap()
 }
 
 async fn put(harness: &TestCluster, via: u8, name: &str, size: usize) {
@@ -161,7 +161,7 @@ fn deletion_is_not_purged_before_it_is_delivered() {
         delete(&harness, "k").await;
         harness.sleep(300).await;
         let bucket = current_bucket(&harness);
-        assert!(harness.node(1).directory.delete_bucket(&bucket).await.is_err());
+        assert!(harness.node(1).registry().delete_bucket(&bucket).await.is_err());
         target.set_down(false);
         harness.sleep(300).await;
 
@@ -232,7 +232,7 @@ fn void_deletion_of_a_version_has_no_event() {
         let target = Target::subscribe(&harness).await;
         harness
             .node(1)
-            .directory
+            .registry()
             .set_versioning(&harness.bucket, Versioning::Enabled)
             .await
             .unwrap();
@@ -243,7 +243,7 @@ fn void_deletion_of_a_version_has_no_event() {
         let point = "version deleted, object record not checked";
         harness.cluster.coverage().arm(ArmedCrash { node: id(3), point });
         let (node, deleted) = (harness.node(3), Arc::clone(&bucket));
-        let tasks = Arc::clone(&node.seams.tasks);
+        let tasks = Arc::clone(&node.environment().tasks);
         let deletion = async move {
             let request = DeletionRequest { version, ..DeletionRequest::default() };
             drop(Box::pin(node.catalog.delete_object(&deleted, &key("k"), request)).await);
@@ -323,7 +323,7 @@ fn replication_is_refused_if_versioning_was_suspended_in_the_meantime() {
     with_cluster(88, Level::Strong, |harness| async move {
         let node = harness.node(1);
         for versioning in [Versioning::Enabled, Versioning::Suspended] {
-            Box::pin(node.directory.set_versioning(&harness.bucket, versioning)).await.unwrap();
+            Box::pin(node.registry().set_versioning(&harness.bucket, versioning)).await.unwrap();
         }
         harness.sleep(5).await;
 

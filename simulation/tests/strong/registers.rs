@@ -16,7 +16,7 @@ async fn bucket(harness: &TestCluster) -> Arc<BucketRecord> {
     let (name, owner) = ("registers".parse().unwrap(), OwnerId("o".to_owned()));
     let settings = Arc::new(BucketSettings { kv: KvMode::Strong, ..BucketSettings::default() });
     let request = CreateBucket { settings, ..CreateBucket::new(name, owner, Level::Eventual) };
-    let bucket = harness.node(1).directory.create_bucket(request).await.unwrap();
+    let bucket = harness.node(1).registry().create_bucket(request).await.unwrap();
     harness.sleep(2).await;
     bucket
 }
@@ -136,11 +136,11 @@ fn a_bucket_with_strong_keys_is_not_empty_and_lists_them() {
         let scan = KvScan { max: 10, ..KvScan::default() };
         let page = catalog.kv().scan(&bucket, Level::Strong, &scan).await.unwrap();
         assert_eq!(page.entries.len(), 1);
-        let rejected = catalog.directory().delete_bucket(&bucket).await;
+        let rejected = catalog.registry().delete_bucket(&bucket).await;
         assert!(matches!(rejected, Err(RegistryError::BucketNotEmpty)), "{rejected:?}");
 
         let options = (Level::Strong, KvBase::Anything);
         catalog.kv().delete(&bucket, &key("k"), options).await.unwrap();
-        catalog.directory().delete_bucket(&bucket).await.unwrap();
+        catalog.registry().delete_bucket(&bucket).await.unwrap();
     });
 }

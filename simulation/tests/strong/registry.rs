@@ -38,20 +38,20 @@ fn members_detect_bucket_changes_without_full_table_reads() {
         harness.isolate(3);
         let wanted =
             CreateBucket::new("later".parse().unwrap(), OwnerId("o".into()), Level::Strong);
-        harness.node(1).directory.create_bucket(wanted).await.unwrap();
+        harness.node(1).registry().create_bucket(wanted).await.unwrap();
         harness.sleep(30).await;
-        assert!(harness.node(3).directory.bucket("later").is_none());
+        assert!(harness.node(3).registry().bucket("later").is_none());
         harness.heal(3, 1);
         harness.heal(3, 2);
         harness.sleep(20).await;
-        assert!(harness.node(3).directory.bucket("later").is_some());
+        assert!(harness.node(3).registry().bucket("later").is_some());
     });
 }
 
 #[test]
 fn a_deleted_bucket_leaves_no_setting_and_a_deleted_credential_no_secret() {
     with_cluster(51, Level::Strong, |harness| async move {
-        let registry = harness.node(1).directory.clone();
+        let registry = harness.node(1).registry().clone();
         let grant = SettingsChange::Grant(OwnerId("a guest".into()), Rights::only(Right::Read));
         let bucket = registry.change_settings(&harness.bucket, grant).await.unwrap();
         let credential = registry.create_credential("app", None).await.unwrap();
@@ -73,7 +73,7 @@ fn a_deleted_bucket_leaves_no_setting_and_a_deleted_credential_no_secret() {
 #[test]
 fn quota_cannot_be_set_on_a_named_key() {
     with_cluster(52, Level::Strong, |harness| async move {
-        let registry = harness.node(1).directory.clone();
+        let registry = harness.node(1).registry().clone();
         harness.sleep(5).await;
         registry.create_key(&"photos".parse().unwrap()).await.unwrap();
         assert!(stores(&harness, 1, Family::Credentials, b"key:photos:1"));

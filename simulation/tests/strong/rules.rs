@@ -68,7 +68,7 @@ fn quorum_write_is_rejected_on_a_row_written_by_paxos() {
         harness.isolate(3);
         harness.sleep(20).await;
         let catalog = harness.node(1).catalog.clone();
-        let bucket = catalog.directory().set_level(&harness.bucket, Level::Strong).await.unwrap();
+        let bucket = catalog.registry().set_level(&harness.bucket, Level::Strong).await.unwrap();
         let (object, mut body) = (NewObject::default(), TextBody::new("decided"));
         catalog
             .put_object(&bucket, key("k"), object, WriteCondition::Always, &mut body)
@@ -79,7 +79,7 @@ fn quorum_write_is_rejected_on_a_row_written_by_paxos() {
             .await
             .unwrap();
 
-        let begun = harness.node(3).coordinator.site().now();
+        let begun = harness.node(3).coordinator.context().now();
         let rejected = plain.write_to(&harness, 3, WritePurpose::Client { begun }).await;
 
         assert!(matches!(rejected, Err(ReplicationError::StaleBucket)), "{rejected:?}");
@@ -102,7 +102,7 @@ fn record_is_written_only_after_its_data_reaches_a_majority() {
                     .await,
             );
         };
-        harness.node(1).seams.tasks.spawn("put", Box::pin(put)).detach();
+        harness.node(1).environment().tasks.spawn("put", Box::pin(put)).detach();
         while harness.cluster.node(node).is_some() {
             harness.cluster.world().time().sleep(Duration::from_millis(10)).await;
         }
@@ -151,8 +151,8 @@ fn fast_clock_does_not_advance_other_clocks() {
 
         for number in 2..=3 {
             let node = harness.node(number);
-            let timestamp = node.coordinator.site().now().millis();
-            let ahead = timestamp.saturating_sub(node.seams.clock.wall().0);
+            let timestamp = node.coordinator.context().now().millis();
+            let ahead = timestamp.saturating_sub(node.environment().clock.wall().0);
             assert!(u128::from(ahead) <= CLOCK_DRIFT_MAX.as_millis(), "{ahead} ms");
         }
     });

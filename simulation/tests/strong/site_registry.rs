@@ -62,7 +62,7 @@ impl Outbound for Port {
         let (to, route) = (head.uri.host().unwrap(), head.uri.path().rsplit('/').next().unwrap());
         let (site, node) = network.sites.lock()[to].clone();
         let is_unreliable = network.is_unreliable.load(Ordering::Relaxed);
-        let fate = if is_unreliable { node.seams.entropy.below(12) } else { u64::MAX };
+        let fate = if is_unreliable { node.environment().entropy.below(12) } else { u64::MAX };
         let is_cut = network.isolated.lock().iter().any(|it| it == from || *it == to);
         if is_cut || fate == 0 || network.blocked_routes.lock().contains(route) {
             return Err(TransportError::Unreached("the link is down".to_owned()));
@@ -98,7 +98,8 @@ impl Network {
     /// Starts the periodic synchronization. Without it, sites learn of changes only through calls.
     fn start_workers(&self) {
         for (site, node) in self.sites.lock().values() {
-            let workers = Workers::new(node.seams.clock.clone(), node.seams.tasks.clone());
+            let workers =
+                Workers::new(node.environment().clock.clone(), node.environment().tasks.clone());
             workers.start([site.worker()]);
             self.workers.lock().push(workers);
         }

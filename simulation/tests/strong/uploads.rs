@@ -93,7 +93,7 @@ fn abort_fails_after_a_crashed_completion_created_the_object() {
                 let key = key("k");
                 drop(catalog.uploads().complete(&bucket, &key, upload, completion).await);
             };
-            harness.node(1).seams.tasks.spawn("completion", Box::pin(work)).detach();
+            harness.node(1).environment().tasks.spawn("completion", Box::pin(work)).detach();
             while harness.cluster.node(id(1)).is_some() {
                 harness.cluster.world().time().sleep(Duration::from_millis(10)).await;
             }

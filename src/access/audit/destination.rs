@@ -243,7 +243,7 @@ impl Destination {
                         NextStep::after(delay)
                     }
                 };
-                Some(next.telling(&result))
+                Some(next.with_error_of(&result))
             }
             .boxed()
         };

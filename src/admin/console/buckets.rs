@@ -79,7 +79,7 @@ impl ConsoleState {
             return Ok(Arc::clone(credential));
         }
         self.check_ready()?;
-        let registry = self.config.catalog.directory();
+        let registry = self.config.catalog.registry();
         let record =
             registry.bucket(bucket).ok_or_else(|| ConsoleError::NoBucket(bucket.into()))?;
         operator_credential(registry, &record)
@@ -102,7 +102,7 @@ impl ConsoleState {
                 let rights = Some(permissions.rights(bucket)).filter(|it| !it.is_empty())?;
                 (Some(permissions.name().to_owned()), rights)
             }
-            None => match operator_credential(self.config.catalog.directory(), bucket) {
+            None => match operator_credential(self.config.catalog.registry(), bucket) {
                 Some(key) => (Some(key.name.clone()), account_rights(bucket, &key.account)),
                 None => (None, Vec::new()),
             },
@@ -138,7 +138,7 @@ pub(super) async fn list_buckets(
 ) -> Result<Json<Vec<BucketView>>, ConsoleError> {
     shared.check_ready()?;
     let permissions = shared.permissions(&principal)?;
-    let buckets = shared.config.catalog.directory().buckets();
+    let buckets = shared.config.catalog.registry().buckets();
     Ok(Json(
         buckets.iter().filter_map(|bucket| shared.view(permissions.as_ref(), bucket)).collect(),
     ))
@@ -152,7 +152,7 @@ pub(super) async fn get_bucket(
     shared.check_ready()?;
     let catalog = &shared.config.catalog;
     let missing = || ConsoleError::NoBucket(name.clone());
-    let bucket = catalog.directory().bucket(&name).ok_or_else(missing)?;
+    let bucket = catalog.registry().bucket(&name).ok_or_else(missing)?;
     let permissions = shared.permissions(&principal)?;
     let view = shared.view(permissions.as_ref(), &bucket).ok_or_else(missing)?;
     let may_see_usage = permissions.is_none_or(|permissions| permissions.may_see_usage(&bucket));
@@ -183,8 +183,7 @@ pub(super) async fn usage(
     }
     shared.check_ready()?;
     let (catalog, permissions) = (&shared.config.catalog, shared.permissions(&principal)?);
-    let mut buckets: Vec<_> =
-        names.iter().filter_map(|it| catalog.directory().bucket(it)).collect();
+    let mut buckets: Vec<_> = names.iter().filter_map(|it| catalog.registry().bucket(it)).collect();
     buckets.retain(|bucket| permissions.as_ref().is_none_or(|it| it.may_see_usage(bucket)));
     let counts = buckets.into_iter().map(|bucket| async move {
         let (usage, is_complete) = catalog.recent_usage_of(&bucket).await;

@@ -208,7 +208,7 @@ impl ConsoleState {
     /// Returns an error while this node's registry of buckets and credentials is not ready for
     /// authorization decisions. The error omits the cause, because it can name other nodes.
     pub(super) fn check_ready(&self) -> Result<(), ConsoleError> {
-        let reason = self.config.catalog.directory().unready();
+        let reason = self.config.catalog.registry().unready();
         reason.map_or(Ok(()), |_| Err(ConsoleError::Unavailable(outage::UNAVAILABLE.to_owned())))
     }
 
@@ -222,7 +222,7 @@ impl ConsoleState {
 
     /// Returns the current principal of a session's key, or an error if the key no longer works.
     pub(super) fn resolve(&self, key: &SessionKey) -> Result<Arc<KeyPrincipal>, ConsoleError> {
-        let registry = self.config.catalog.directory();
+        let registry = self.config.catalog.registry();
         match registry.principal(&key.access_key_id, key.session_token.as_deref()) {
             Ok(principal) => {
                 let is_same = principal.secret_access_key() == key.secret_access_key
@@ -247,7 +247,7 @@ impl ConsoleState {
             SignInRequest::Operator { .. } => Err(ConsoleError::WrongToken),
             SignInRequest::Owner { access_key_id, secret_access_key } => {
                 self.check_ready()?;
-                let stored = self.config.catalog.directory().principal(access_key_id, None).ok();
+                let stored = self.config.catalog.registry().principal(access_key_id, None).ok();
                 let key = stored.ok_or(ConsoleError::WrongCredential)?;
                 if !secrets_match(secret_access_key, key.secret_access_key()) {
                     audit::claimed_key(access_key_id);

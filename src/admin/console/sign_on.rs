@@ -93,7 +93,7 @@ async fn finish(
     audit::operation(Api::Console, "SignIn");
     let callback = parse(body, "code, verifier and redirect_uri")?;
     let sign_in = SignIn {
-        registry: state.config.catalog.directory(),
+        registry: state.config.catalog.registry(),
         call: CallContext::new(state.config.clock.wall(), extensions.get::<Peer>().copied()),
         lifetime: Lifetime::Longest,
         policy: None,
@@ -125,7 +125,7 @@ async fn credentials(
         Principal::Key(key) if key.session_token.is_some() => key,
         _ => return Err(ConsoleError::Invalid("this session has no temporary credentials".into())),
     };
-    let registry = state.config.catalog.directory();
+    let registry = state.config.catalog.registry();
     let current = registry.principal(&key.access_key_id, key.session_token.as_deref());
     Ok(Json(json!({
         "access_key_id": key.access_key_id,

@@ -80,7 +80,7 @@ impl MinioAdminFrontend {
         }
         let text = |name| request.headers().get::<header::HeaderName>(name)?.to_str().ok();
         let host = text(header::HOST).or_else(|| request.uri().host()).unwrap_or_default();
-        let is_bucket = |name: &str| self.catalog.directory().bucket(name).is_some();
+        let is_bucket = |name: &str| self.catalog.registry().bucket(name).is_some();
         let has_empty_region =
             text(header::AUTHORIZATION).is_some_and(|it| it.contains("//s3/aws4_request"));
         bucket_of_host(host, &self.config.root_domains, is_bucket).is_none()
@@ -125,7 +125,7 @@ impl MinioAdminFrontend {
     ) -> Result<Response<Body>, ApiError> {
         let (principal, body_hash) = self.authenticate(parts)?;
         let mut call = Call {
-            registry: self.catalog.directory(),
+            registry: self.catalog.registry(),
             principal: &principal,
             operation,
             context: CallContext::new(self.config.clock.wall(), peer),
@@ -165,7 +165,7 @@ impl MinioAdminFrontend {
 
     /// Returns the caller, and the hash of the body that the signature covers.
     fn authenticate(&self, parts: &RequestParts) -> Result<(Arc<Principal>, [u8; 32]), ApiError> {
-        let registry = self.catalog.directory();
+        let registry = self.catalog.registry();
         if let Some(reason) = registry.unready() {
             return Err(ApiError::new(Code::Unavailable, reason));
         }

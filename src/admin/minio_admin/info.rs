@@ -43,7 +43,7 @@ pub struct NodeSummary {
 /// print pools and erasure sets, which do not exist here.
 pub(super) async fn describe(cluster: &dyn ClusterView, catalog: &Catalog) -> Value {
     let summary = cluster.summary().await;
-    let buckets = catalog.directory().buckets();
+    let buckets = catalog.registry().buckets();
     let bucket_count = buckets.len();
     let amounts: Vec<StorageAmount> = stream::iter(0..bucket_count)
         .map(|index| catalog.amount_in(&buckets[index]))

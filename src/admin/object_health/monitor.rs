@@ -92,11 +92,11 @@ impl ObjectMonitor {
     }
 
     pub(super) fn clock(&self) -> &dyn Clock {
-        &*self.catalog.coordinator().site().clock
+        &*self.catalog.coordinator().context().clock
     }
 
     pub(super) fn local_node(&self) -> NodeId {
-        self.catalog.coordinator().site().node
+        self.catalog.coordinator().context().node
     }
 
     /// Returns the members that this node sees as down.
@@ -133,7 +133,7 @@ impl ObjectMonitor {
             counts.add_node(&RangeTally { base: report.tally, ranges: report.ranges });
             losses.merge(&report.losses);
         }
-        let (mut tally, registry) = (counts.total(), self.catalog.directory());
+        let (mut tally, registry) = (counts.total(), self.catalog.registry());
         tally.shards.retain(|shard, _| !registry.is_deleted(shard.bucket));
         if !tally.is_partial && !losses.is_empty() {
             self.lower_acknowledged_of_split_shards(&layout, &tally).await;
@@ -144,7 +144,7 @@ impl ObjectMonitor {
     /// Calls [`ObjectMonitor::lower_acknowledged`] for the shards that no single node scans. `tally`
     /// must be complete.
     async fn lower_acknowledged_of_split_shards(&self, layout: &Layout, tally: &Tally) {
-        for bucket in self.catalog.directory().buckets() {
+        for bucket in self.catalog.registry().buckets() {
             for (shard, routing) in ShardId::all_of(&bucket) {
                 if !layout.segment_of_key(&routing, b"").is_whole_shard() {
                     let affected = tally.shards.get(&shard).map_or(0, |it| it.affected());
@@ -180,7 +180,7 @@ impl ObjectMonitor {
         for (shard, tally) in known.tally.shards.iter().filter(|(_, tally)| tally.lost > 0) {
             losses.set_acknowledged_objects(*shard, tally.lost);
         }
-        self.catalog.directory().update_losses(|stored| stored.merge(&losses)).await?;
+        self.catalog.registry().update_losses(|stored| stored.merge(&losses)).await?;
         let peers = self.live_peers(&*self.catalog.coordinator().layout()?);
         // A member that misses the acknowledgement receives it when the records are forwarded.
         join_all(peers.into_iter().map(|peer| self.send_losses(peer, losses.clone()))).await;
@@ -215,7 +215,7 @@ impl ObjectMonitor {
             timeout_at(self.clock(), deadline_in(self.clock(), SCAN_WAIT), scanned).await;
         }
         let RangeTally { base: tally, ranges } = self.state.lock().tally();
-        Ok(NodeReport { tally, ranges, losses: self.catalog.directory().losses()? })
+        Ok(NodeReport { tally, ranges, losses: self.catalog.registry().losses()? })
     }
 
     /// Serves a peer's request.
@@ -229,7 +229,7 @@ impl ObjectMonitor {
         let response = match request {
             Request::Report { evidence } => self.local_report(evidence).await,
             Request::StoreLosses { losses } => {
-                let stored = self.catalog.directory().update_losses(|it| it.merge(&losses)).await;
+                let stored = self.catalog.registry().update_losses(|it| it.merge(&losses)).await;
                 stored.map(|()| NodeReport::default())
             }
         };

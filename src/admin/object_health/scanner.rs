@@ -181,7 +181,7 @@ impl Scanner {
             return NextStep::now();
         }
         self.monitor.served.send_replace(request);
-        next.telling(&self.forward_losses(&layout).await)
+        next.with_error_of(&self.forward_losses(&layout).await)
     }
 
     fn publish_unfetchable(&mut self) {
@@ -196,7 +196,7 @@ impl Scanner {
     /// member.
     async fn forward_losses(&mut self, layout: &Layout) -> Result<(), ReplicationError> {
         let monitor = &self.monitor;
-        let registry = monitor.catalog.directory();
+        let registry = monitor.catalog.registry();
         let losses = registry.losses()?;
         let pending = losses.unacknowledged().filter(|(it, _)| !registry.is_deleted(it.bucket));
         LOST_SHARDS.set(i64::try_from(pending.count()).unwrap_or(i64::MAX));
@@ -252,7 +252,7 @@ impl ObjectMonitor {
     /// Runs a scan if one is due. Returns false if it was aborted because a node went down or
     /// returned.
     async fn scan_if_due(&self, layout: &Layout, min_pause: Duration) -> bool {
-        if self.catalog.directory().unready().is_some() {
+        if self.catalog.registry().unready().is_some() {
             return true;
         }
         let down = self.down_members(layout);
@@ -272,7 +272,7 @@ impl ObjectMonitor {
                 (Some((started, RangeTally::default())), Evidence::None);
             state.generation
         };
-        for bucket in self.catalog.directory().buckets() {
+        for bucket in self.catalog.registry().buckets() {
             let mut segments = Vec::new();
             for (shard, routing) in ShardId::all_of(&bucket) {
                 segments
@@ -374,7 +374,7 @@ impl ObjectMonitor {
     /// Lowers the acknowledged count after lost objects were restored or deleted, so that a later
     /// loss is reported again.
     pub(super) async fn lower_acknowledged(&self, shard: ShardId, unreadable: u64) {
-        let registry = self.catalog.directory();
+        let registry = self.catalog.registry();
         if registry.losses().is_ok_and(|losses| losses.acknowledged_objects(shard) > unreadable) {
             let lower =
                 |losses: &mut LossRecords| losses.set_acknowledged_objects(shard, unreadable);

@@ -103,8 +103,7 @@ impl KvFrontend {
         let KvConfig { region, root_domains, clock, entropy } = config;
         let authenticator = Authenticator::new(region.as_deref());
         let admission = Admission::new(catalog.bodies_max());
-        let (registry, requests_max) =
-            (catalog.directory().clone(), Limits::default().requests_max);
+        let (registry, requests_max) = (catalog.registry().clone(), Limits::default().requests_max);
         let limiter = RateLimiter::new(registry, clock.clone(), requests_max, catalog.bodies_max());
         let waiting = WaitingReads::new(catalog.clone(), Limits::default().waiting_max());
         let shared =
@@ -187,7 +186,7 @@ impl KvFrontend {
     /// Runs all checks that must pass before the body is polled.
     fn admit(&self, parts: http::request::Parts) -> Result<Admitted, KvError> {
         let (shared, caller) = (&self.shared, parts.extensions.get::<Caller>().copied());
-        let registry = shared.catalog.directory();
+        let registry = shared.catalog.registry();
         let is_bucket = |name: &str| registry.bucket(name).is_some();
         let request_parts = RequestParts::parse(parts, |host| {
             bucket_of_host(host, &shared.root_domains, is_bucket)
@@ -222,7 +221,7 @@ impl KvFrontend {
         parts: &RequestParts,
         caller: Option<Caller>,
     ) -> Result<Authenticated<Principal>, KvError> {
-        let registry = self.shared.catalog.directory();
+        let registry = self.shared.catalog.registry();
         if let Some(reason) = registry.unready() {
             // The registry is not up to date, so an unknown bucket or credential must not be
             // reported as absent.
@@ -255,7 +254,7 @@ impl KvFrontend {
         caller: Arc<Principal>,
     ) -> HttpResult {
         let settings = (name.as_str(), caller.account(), self.default_level);
-        Ok(bucket::create(self.shared.catalog.directory(), settings, &parts).await?.map(Body::from))
+        Ok(bucket::create(self.shared.catalog.registry(), settings, &parts).await?.map(Body::from))
     }
 
     async fn run(&self, request: AuthorizedRequest, body: Body) -> HttpResult {
@@ -335,7 +334,7 @@ impl KvFrontend {
         // The caller may have lost its permissions in the meantime.
         let credential = self.authenticate(parts, *caller)?.credential;
         let now = || CallContext::new(self.shared.clock.wall(), *caller);
-        access::authorize(call.catalog.directory(), &credential, (route, parts), now)?;
+        access::authorize(call.catalog.registry(), &credential, (route, parts), now)?;
         finish_read(call, route.operation, reply?)
     }
 

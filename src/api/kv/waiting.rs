@@ -163,7 +163,7 @@ impl WaitingReads {
     }
 
     fn clock(&self) -> &dyn Clock {
-        &*self.catalog.coordinator().site().clock
+        &*self.catalog.coordinator().context().clock
     }
 
     /// Waits for at most `wait` until the subject differs from `if_none_match`, and returns the
@@ -214,7 +214,7 @@ impl WaitingReads {
         drop(groups);
         if is_new {
             let task = Arc::clone(self).serve(hub.clone(), Arc::clone(&key), wake).boxed();
-            self.catalog.coordinator().site().tasks.spawn("waiting reads", task).detach();
+            self.catalog.coordinator().context().tasks.spawn("waiting reads", task).detach();
         } else {
             wake.notify_one();
         }
@@ -233,7 +233,7 @@ impl WaitingReads {
 
     async fn follow(&self, hub: &WatchHub, key: &GroupKey, wake: &Notify) -> Result<(), KvError> {
         let current_bucket =
-            || self.catalog.directory().bucket_by_id(key.0).ok_or(CatalogError::NoSuchBucket);
+            || self.catalog.registry().bucket_by_id(key.0).ok_or(CatalogError::NoSuchBucket);
         let selector = match &key.2 {
             Subject::Key(key, _) => KeySelector::Exact(key.as_str().to_owned()),
             Subject::Range(query) => KeySelector::Prefix(query.prefix_text()),

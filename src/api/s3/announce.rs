@@ -56,7 +56,7 @@ impl Call {
             size: record.size,
             etag: &record.etag,
             headers: &headers,
-            sequencer: self.catalog().coordinator().site().now().0,
+            sequencer: self.catalog().coordinator().context().now().0,
             requester: Some(&self.requester(self.peer)),
         };
         notifier.notify_access(bucket, &event);
@@ -109,7 +109,7 @@ impl Call {
         let owner = self.access.target().map(|permit| permit.bucket_for_lookup().owner.0.clone());
         EventDetail {
             name,
-            time: self.catalog().coordinator().site().now().0,
+            time: self.catalog().coordinator().context().now().0,
             owner: owner.unwrap_or_default(),
             requester: self.requester(self.peer),
             ..EventDetail::default()

@@ -82,7 +82,7 @@ impl Call {
 
     /// Returns the registry, which stores buckets and credentials.
     pub(crate) fn registry(&self) -> &Registry {
-        self.shared.catalog.directory()
+        self.shared.catalog.registry()
     }
 
     /// Returns the bucket on which the request was authorized.

@@ -86,7 +86,7 @@ impl S3Frontend {
     /// Creates a frontend that serves `catalog`.
     #[must_use]
     pub fn new(catalog: Catalog, config: S3Config) -> Self {
-        let (registry, clock) = (catalog.directory().clone(), Arc::clone(&config.clock));
+        let (registry, clock) = (catalog.registry().clone(), Arc::clone(&config.clock));
         let shared = FrontendState {
             limiter: RateLimiter::new(registry, clock, config.requests_max, config.bodies_max),
             catalog,
@@ -192,7 +192,7 @@ impl S3Frontend {
         if let Some(level) = level.filter(|_| !reply.headers().contains_key(LEVEL_HEADER)) {
             reply::set(&mut reply, LEVEL_HEADER, &level.to_string());
         }
-        if let Some(bucket) = self.shared.catalog.directory().bucket(&bucket) {
+        if let Some(bucket) = self.shared.catalog.registry().bucket(&bucket) {
             cors::add_headers(&bucket.settings.cors, cors_request.as_ref(), &mut reply);
         }
         // Clients discover a bucket's region by sending an unsigned HEAD and reading this header
@@ -223,7 +223,7 @@ impl S3Frontend {
     }
 
     fn is_bucket(&self, name: &str) -> bool {
-        self.shared.catalog.directory().bucket(name).is_some()
+        self.shared.catalog.registry().bucket(name).is_some()
     }
 
     /// Serves the endpoints that are not S3 operations, and admits all other requests.
@@ -282,7 +282,7 @@ impl S3Frontend {
     ) -> Result<Dispatch, S3Error> {
         self.check_ready()?;
         if cors::is_preflight(&request) {
-            let reply = cors::preflight(self.shared.catalog.directory(), &request)?;
+            let reply = cors::preflight(self.shared.catalog.registry(), &request)?;
             return Ok(Dispatch::Responded("Preflight", reply));
         }
         let now = self.shared.clock.wall();
@@ -302,7 +302,7 @@ impl S3Frontend {
         self.check_ready()?;
         let shared = &self.shared;
         let bucket = form_request.bucket()?;
-        if shared.catalog.directory().bucket(bucket).is_none() {
+        if shared.catalog.registry().bucket(bucket).is_none() {
             return Err(S3Error::new(Code::NoSuchBucket).detail("BucketName", bucket));
         }
         let form_permit = shared.admission.admit_form()?;
@@ -314,7 +314,7 @@ impl S3Frontend {
             // A form without a policy is an anonymous request.
             None => (Caller::Anonymous, None),
             Some(policy) => {
-                let find = shared.catalog.directory().principals();
+                let find = shared.catalog.registry().principals();
                 let signer = shared.authenticator.authenticate_policy(
                     policy,
                     |name| form.field(name),
@@ -336,7 +336,7 @@ impl S3Frontend {
     }
 
     fn check_ready(&self) -> Result<(), S3Error> {
-        match self.shared.catalog.directory().unready() {
+        match self.shared.catalog.registry().unready() {
             None => Ok(()),
             // The registry is not loaded yet, so a lookup could wrongly report a bucket as missing.
             Some(reason) => {
@@ -374,11 +374,12 @@ impl S3Frontend {
             lock: None,
             upload: None,
         };
-        let access = authorize(shared.catalog.directory(), &caller, &operation, attributes)
-            .map_err(|error| {
+        let access = authorize(shared.catalog.registry(), &caller, &operation, attributes).map_err(
+            |error| {
                 let is_candidate = |name: &str| self.is_candidate_bucket(&request, name, &caller);
                 addressing::explain(error, &request, is_candidate)
-            });
+            },
+        );
         let kind = rate_limits::request_kind(&operation, &request.method);
         let deferred_charge =
             rate_limits::admit(&shared.limiter, &caller, access.as_ref().ok(), kind)?;
@@ -405,7 +406,7 @@ impl S3Frontend {
         let can_read = |owner| {
             self.shared
                 .catalog
-                .directory()
+                .registry()
                 .bucket(name)
                 .is_some_and(|it| it.lets(owner, Right::Read))
         };
@@ -423,7 +424,7 @@ impl S3Frontend {
         if let Some(payload) = signature::unsigned_payload(request)? {
             return Ok((Caller::Anonymous, payload));
         }
-        let find = self.shared.catalog.directory().principals();
+        let find = self.shared.catalog.registry().principals();
         let now = dates::seconds(now);
         let Authenticated { credential, payload } =
             self.shared.authenticator.authenticate(request, now, find)?;

@@ -130,7 +130,7 @@ impl S3Frontend {
         let request = http::Request::from_parts(parts, body);
         let Some((routed, is_conditional)) = routed else { return self.serve_here(request).await };
         let is_at_copy = || {
-            let bucket = self.shared.catalog.directory().bucket(&routed.bucket);
+            let bucket = self.shared.catalog.registry().bucket(&routed.bucket);
             bucket.is_some_and(|bucket| !bucket.settings.is_home())
         };
         let is_completion =
@@ -173,7 +173,7 @@ impl S3Frontend {
     fn routed(&self, parts: &Parts) -> Option<(RoutedRequest, bool)> {
         let request = self.parse(parts.clone()).ok()?;
         let name = request.bucket.clone()?;
-        let class = classify(&request, self.shared.catalog.directory().bucket(&name).as_deref())?;
+        let class = classify(&request, self.shared.catalog.registry().bucket(&name).as_deref())?;
         let routed = RoutedRequest {
             api: ClientApi::S3,
             bucket: name,

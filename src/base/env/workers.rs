@@ -81,8 +81,13 @@ impl NextStep {
 
     /// Records the error in `result`, if any. The step is responsible for logging it.
     #[must_use]
-    pub fn telling<T, E: Display>(self, result: &Result<T, E>) -> Self {
+    pub fn with_error_of<T, E: Display>(self, result: &Result<T, E>) -> Self {
         Self { error: result.as_ref().err().map(ToString::to_string), ..self }
+    }
+
+    #[doc(hidden)]
+    pub fn telling<T, E: Display>(self, result: &Result<T, E>) -> Self {
+        self.with_error_of(result)
     }
 
     async fn wait(&self, clock: &dyn Clock) {
@@ -362,7 +367,7 @@ mod tests {
         let step = async move {
             let is_first = step_once(component).await?.steps.load(Ordering::Relaxed) == 1;
             let result = if is_first { Err("the disk is full") } else { Ok(()) };
-            Some(NextStep::after(SECOND).telling(&result))
+            Some(NextStep::after(SECOND).with_error_of(&result))
         };
         step.boxed()
     }

@@ -170,7 +170,7 @@ impl ErasureReader {
         let work = async move { drop(sender.send(reader.read_data_chunks(chunks).await)) };
         (
             receiver,
-            self.fragments.context.coordinator.site().tasks.spawn_bulk("stripes", work.boxed()),
+            self.fragments.context.coordinator.context().tasks.spawn_bulk("stripes", work.boxed()),
         )
     }
 
@@ -220,7 +220,7 @@ impl ErasureReader {
         let mut pending: Vec<Source> = Vec::new();
         let (mut requests, mut responses) = (FuturesUnordered::new(), Responses::default());
         let mut rounds = 1;
-        let clock = Arc::clone(&self.fragments.context.coordinator.site().clock);
+        let clock = Arc::clone(&self.fragments.context.coordinator.context().clock);
         loop {
             if wanted.iter().all(|it| window.fragments.contains_key(it)) {
                 return Ok(window.fragments);
@@ -320,7 +320,7 @@ impl ErasureReader {
         probe::sometimes("a fragment is decoded from other fragments");
         let (stripes, wanted) = (self.stripes, wanted.clone());
         let decode = move || window.decoded(stripes, &wanted);
-        let tasks = &self.fragments.context.coordinator.site().tasks;
+        let tasks = &self.fragments.context.coordinator.context().tasks;
         let decoded = blocking(tasks, decode).await;
         let decoded = decoded.unwrap_or_else(|| Err("the node is shutting down".to_owned()));
         decoded.map_err(|reason| self.unreadable(reason))

@@ -303,7 +303,7 @@ impl FragmentRebuilder {
             let work = async move { rebuilder.replace_duplicate(extent).await };
             self.context
                 .coordinator
-                .site()
+                .context()
                 .tasks
                 .spawn("fragment held twice", work.boxed())
                 .detach();

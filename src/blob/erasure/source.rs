@@ -147,7 +147,7 @@ impl FragmentSource {
         let request =
             BlobRequest::Fragment { extent: extent.id, stripes: (stripes.start, stripes.end) };
         let request = encode_message(&request).map_err(|error| failed(&error))?;
-        let clock = &*self.context.coordinator.site().clock;
+        let clock = &*self.context.coordinator.context().clock;
         let deadline = deadline_in(clock, STALL_MAX);
         let transport = self.context.coordinator.transport();
         let opened = transport.open(node, BLOB_SERVICE, request.into(), deadline).await;

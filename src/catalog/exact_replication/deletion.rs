@@ -64,7 +64,7 @@ impl ReplicaReceiver<'_> {
             let effect = Effect::Replica(Box::new(effect));
             Ok(Step::Write(RecordUpdate { effect, ..RecordUpdate::unchanged(current, inline) }))
         };
-        let begun = self.catalog.coordinator.site().now();
+        let begun = self.catalog.coordinator.context().now();
         self.update_record(&incoming.change.key, begun, step).await.map(drop)
     }
 
@@ -94,7 +94,7 @@ impl ReplicaReceiver<'_> {
         }
         let (shared, is_held) = (Arc::clone(incoming), held.is_some());
         let step = move |row: Option<&VersionRow>| tombstone(&shared, row, held.as_ref());
-        let begun = catalog.coordinator.site().now();
+        let begun = catalog.coordinator.context().now();
         let written = self.update_row_of(incoming, (name, record.as_ref()), begun, step);
         let outcome = Box::pin(written).await?;
         Box::pin(catalog.finish_current_deletion(bucket, key)).await?;

@@ -240,7 +240,7 @@ impl Catalog {
         bucket: &BucketRecord,
         query: &DigestQuery,
     ) -> Result<DigestPage, CatalogError> {
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         let deadline = clock.monotonic() + SCAN_TIME;
         let wanted: BTreeSet<u16> = query.leaves.iter().copied().collect();
         let mut page = DigestPage { next: query.after.clone(), ..DigestPage::default() };

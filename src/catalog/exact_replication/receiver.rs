@@ -109,7 +109,7 @@ impl ReplicaReceiver<'_> {
         ticket: HybridTime,
         data: ReplicaData<'_>,
     ) -> Result<ReplicaOutcome, ReplicaError> {
-        let now = self.catalog.coordinator.site().now();
+        let now = self.catalog.coordinator.context().now();
         let begun = if is_planted(Mutation::ReplicaTicketIgnored) { now } else { ticket.min(now) };
         let mut incoming = self.admitted(change)?;
         let (key, staged) = (incoming.change.key.clone(), data.staging_upload());
@@ -137,7 +137,7 @@ impl ReplicaReceiver<'_> {
     }
 
     pub(super) fn admitted(&self, mut change: ReplicaChange) -> Result<Incoming, ReplicaError> {
-        let (bucket, now) = (self.bucket, self.catalog.coordinator.site().clock.wall());
+        let (bucket, now) = (self.bucket, self.catalog.coordinator.context().clock.wall());
         admit(&mut change, self.sender, bucket, now)?;
         let overrides = change.kind == EventKind::Existing
             && matches!(self.sender, ReplicaSender::Bucket(_))
@@ -172,7 +172,7 @@ impl ReplicaReceiver<'_> {
             };
             match merged {
                 Err(CatalogError::Overtaken)
-                    if catalog.coordinator.site().clock.monotonic() < deadline =>
+                    if catalog.coordinator.context().clock.monotonic() < deadline =>
                 {
                     catalog.back_off().await;
                 }

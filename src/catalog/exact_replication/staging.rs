@@ -82,7 +82,7 @@ impl ReplicaReceiver<'_> {
             let chunks = parts.iter().map(|part| part.summary.number).collect();
             return Ok(StagedReplica { upload, chunks });
         }
-        let context = self.catalog.coordinator.site();
+        let context = self.catalog.coordinator.context();
         let mut id = context.entropy.next_id();
         id[..PREFIX_BYTES].copy_from_slice(&prefix);
         let upload = UploadId::from_bytes(id);
@@ -103,7 +103,7 @@ impl ReplicaReceiver<'_> {
     ) -> Result<Option<UploadId>, ReplicaError> {
         let [uploads, _] = uploads_of_key(key.as_bytes());
         let prefix: Bytes = [&uploads[..], &[0; TIME_BYTES]].concat().into();
-        let now = self.catalog.coordinator.site().time_of_day();
+        let now = self.catalog.coordinator.context().time_of_day();
         let mut from = Some(prefix.clone());
         while let Some(start) = from {
             let query = ScanQuery {

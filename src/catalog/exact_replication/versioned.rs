@@ -92,7 +92,8 @@ impl ReplicaReceiver<'_> {
     ) -> Result<ReplicaOutcome, CatalogError> {
         let (bucket, key) = (self.bucket, &incoming.change.key);
         let latest = record.and_then(OutboxRow::outbox).map_or(0, |outbox| outbox.sequencer);
-        let floor = self.catalog.coordinator.site().now().max(HybridTime(latest.saturating_add(1)));
+        let floor =
+            self.catalog.coordinator.context().now().max(HybridTime(latest.saturating_add(1)));
         let recorder = self.catalog.change_recorder(bucket, key, floor);
         let (blank, reason) = (VersionRow::blank(bucket), SkipReason::new());
         let subject = RowToChange {
@@ -125,7 +126,7 @@ impl ReplicaReceiver<'_> {
         let (catalog, bucket) = (&self.catalog, self.bucket);
         let (key, name) = (&incoming.change.key, incoming.change.name);
         let (row, replication) = (object_row(bucket, key), ReplicationParams::of(bucket));
-        let begun = catalog.coordinator.site().now();
+        let begun = catalog.coordinator.context().now();
         let RowRead { row: record, inline, .. } =
             catalog.read::<ObjectRow>(&row, replication, ReadDetail::RecordAndBytes).await?;
         if incoming.is_superseded_null(record.as_ref()) {
@@ -184,7 +185,7 @@ impl ReplicaReceiver<'_> {
             Ok(VersionUpdate { source, stored: None })
         };
         let row = version_row(self.bucket, &incoming.change.key, incoming.change.name);
-        let begun = self.catalog.coordinator.site().now();
+        let begun = self.catalog.coordinator.context().now();
         match self.catalog.update_version_row(self.bucket, &row, begun, update).await {
             Err(CatalogError::Superseded) => Ok(()),
             result => result,

@@ -156,7 +156,7 @@ impl GarbageCollector {
             let row = row.filter(|row| is_null_version(row)).ok_or(CatalogError::Superseded)?;
             Ok(VersionUpdate { source: row.source, stored: None })
         };
-        let started_at = self.catalog.coordinator.site().now();
+        let started_at = self.catalog.coordinator.context().now();
         match self.catalog.update_version_row(&bucket, &row_key, started_at, update).await {
             Err(CatalogError::Superseded) => Ok(()),
             result => result,
@@ -193,7 +193,7 @@ impl GarbageCollector {
             kind: UploadKind::Tombstone,
             ..row
         };
-        let started_at = self.catalog.coordinator.site().now();
+        let started_at = self.catalog.coordinator.context().now();
         let (record, inline) = (encode_format(&tombstone)?.into(), Bytes::new());
         let write = NewWrite { record, inline, n, level: Level::Strict, begun: started_at };
         self.catalog.coordinator.write(key, write).await?;

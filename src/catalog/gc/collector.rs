@@ -215,13 +215,13 @@ impl GarbageCollector {
         let pause_limit = grace / 10;
         let pause = pause_limit.clamp(Duration::from_millis(500), Duration::from_secs(30));
         let scan_time = state.scan_time * (SCAN_TIME_DIVISOR - 1);
-        NextStep::after(pause.max(pause_limit.min(scan_time))).telling(&collected)
+        NextStep::after(pause.max(pause_limit.min(scan_time))).with_error_of(&collected)
     }
 
     /// Returns whether free space is low or recently was. `low_space_at` is the last time at which
     /// the caller found it low.
     pub(super) async fn was_low_on_space(&self, low_space_at: &mut Option<Monotonic>) -> bool {
-        let now = self.catalog.coordinator.site().clock.monotonic();
+        let now = self.catalog.coordinator.context().clock.monotonic();
         if self.is_low_on_space().await {
             *low_space_at = Some(now);
         }
@@ -240,7 +240,7 @@ impl GarbageCollector {
 
     /// Makes one pass over the queue. Returns the time spent finding due entries.
     async fn collect_once(&self, delays: GcDelays) -> Result<Duration, CatalogError> {
-        let clock = &self.catalog.coordinator.site().clock;
+        let clock = &self.catalog.coordinator.context().clock;
         let mut from = Some(Vec::new());
         let (mut pending, mut scan_time) = (0, Duration::ZERO);
         while let Some(start) = from {
@@ -276,7 +276,7 @@ impl GarbageCollector {
         let pause = u64::from(self.catalog.coordinator.replica().pause_millis());
         self.catalog
             .coordinator
-            .site()
+            .context()
             .clock
             .sleep(Duration::from_millis(pause).min(pause_max))
             .await;
@@ -319,7 +319,7 @@ impl GarbageCollector {
     ) -> Result<Vec<DueEntries>, CatalogError> {
         // Use the time that was checked against the clocks of peers. With a fast local clock, this
         // node could free extents that unreachable replicas still reference.
-        let now = self.catalog.coordinator.site().time_of_day().0;
+        let now = self.catalog.coordinator.context().time_of_day().0;
         let layout = self.catalog.coordinator.layout()?;
         let (mut due, mut manifests) = (Vec::<DueEntries>::new(), QueuedManifests::default());
         for (name, value) in rows {
@@ -349,7 +349,7 @@ impl GarbageCollector {
             // An extent that this node queued as an orphan may be a manifest. A replica of the
             // object must first free the extents that the manifest lists, so a non-replica waits
             // for the full grace period.
-            let is_replica = plan.is_owner(self.catalog.coordinator.site().node);
+            let is_replica = plan.is_owner(self.catalog.coordinator.context().node);
             let wait = if is_replica { wait } else { wait.max(full_grace) };
             let wait = wait + grace / STEPS_PER_GRACE * rank;
             let needs_all_replicas = age < grace * REPLICA_DOWN_GRACE_PERIODS;
@@ -378,7 +378,7 @@ impl GarbageCollector {
 
     /// Returns the number of live replicas that precede this node, and whether any replica is down.
     fn rank_among_replicas(&self, plan: &ReplicaPlan) -> (u32, bool) {
-        let me = self.catalog.coordinator.site().node;
+        let me = self.catalog.coordinator.context().node;
         let peers = self.catalog.coordinator.peers();
         let up = |node: &&_| **node == me || peers.liveness(**node) == Liveness::Up;
         let live_replicas: Vec<_> = plan.owners.iter().filter(up).collect();

@@ -47,12 +47,12 @@ impl GarbageCollector {
         let (layout, partition) =
             (coordinator.layout().ok()?, self.partition_of(&query.object).ok()?);
         let plan = ReplicaPlan::for_partition(&layout, partition, query.n, Level::Strict).ok()?;
-        plan.nearest_first(coordinator.site().node, &**coordinator.peers()).first().copied()
+        plan.nearest_first(coordinator.context().node, &**coordinator.peers()).first().copied()
     }
 
     async fn references_on(&self, node: NodeId, queries: Vec<ReferenceQuery>) -> Vec<ExtentId> {
         let coordinator = &self.catalog.coordinator;
-        if node == coordinator.site().node {
+        if node == coordinator.context().node {
             return self.local_references(queries).await;
         }
         match call_peer(coordinator, node, &CatalogRequest::References { queries }).await {

@@ -171,7 +171,7 @@ impl GarbageCollector {
     async fn scan_bucket(&self, bucket: BucketId, day: Duration) -> Result<(), CatalogError> {
         let Some(bucket) = self.bucket_with_rules(bucket) else { return Ok(()) };
         let layout = self.catalog.coordinator.layout()?;
-        let me = self.catalog.coordinator.site().node;
+        let me = self.catalog.coordinator.context().node;
         for segment in segments_of(&layout, &bucket) {
             if self.catalog.live_replicas(&layout, &bucket, &segment).first() != Some(&me) {
                 continue;
@@ -206,7 +206,7 @@ impl GarbageCollector {
             // The other sites receive the expirations from the home.
             let current = self.bucket_with_rules(bucket.id).filter(|it| it.settings.is_home());
             let Some(bucket) = current else { return Ok(()) };
-            let now = self.catalog.coordinator.site().time_of_day();
+            let now = self.catalog.coordinator.context().time_of_day();
             let page = self.catalog.list_versions_in(&bucket, Some(segment), &request).await?;
             let mut ranked = Vec::new();
             for entry in page.entries {
@@ -224,7 +224,7 @@ impl GarbageCollector {
             let Some((key, version)) = page.next else { return Ok(()) };
             (request.after_key, request.after_version) = (key, version);
             let pause = u64::from(self.catalog.coordinator.replica().pause_millis());
-            self.catalog.coordinator.site().clock.sleep(Duration::from_millis(pause)).await;
+            self.catalog.coordinator.context().clock.sleep(Duration::from_millis(pause)).await;
         }
     }
 
@@ -321,7 +321,7 @@ impl GarbageCollector {
         let mut request = ListUploads { max: PAGE_ENTRIES, ..ListUploads::default() };
         loop {
             let Some(bucket) = self.bucket_with_rules(bucket) else { return Ok(()) };
-            let now = self.catalog.coordinator.site().time_of_day();
+            let now = self.catalog.coordinator.context().time_of_day();
             let rules = &bucket.settings.lifecycle;
             if !rules.iter().any(|rule| rule.enabled && rule.abort_uploads.is_some()) {
                 return Ok(());

@@ -127,7 +127,7 @@ impl GarbageCollector {
                     log::debug!(%error, "orphan scan failed");
                 }
                 let pause = (*min_interval).max(*read_time * (SCAN_TIME_DIVISOR - 1));
-                Some(NextStep::after(pause).telling(&result))
+                Some(NextStep::after(pause).with_error_of(&result))
             }
             .boxed()
         };
@@ -167,7 +167,7 @@ impl GarbageCollector {
     /// Sleeps for `pause`, plus an additional delay while the node is busy with client requests.
     pub(super) async fn throttle(&self, pause: Duration) {
         let busy = u64::from(self.catalog.coordinator.replica().pause_millis());
-        self.catalog.coordinator.site().clock.sleep(pause + Duration::from_millis(busy)).await;
+        self.catalog.coordinator.context().clock.sleep(pause + Duration::from_millis(busy)).await;
     }
 
     fn progress(&self) -> Result<BTreeMap<Partition, HybridTime>, CatalogError> {
@@ -233,7 +233,7 @@ impl GarbageCollector {
     ) -> Result<BTreeMap<ObjectName, Vec<OrphanCandidate>>, CatalogError> {
         let layout = self.catalog.coordinator.layout()?;
         let mut suspects: BTreeMap<ObjectName, Vec<OrphanCandidate>> = BTreeMap::new();
-        let clock = &self.catalog.coordinator.site().clock;
+        let clock = &self.catalog.coordinator.context().clock;
         for key in rows {
             let partition = key.partition(&layout);
             let started_at = clock.monotonic();
@@ -303,11 +303,11 @@ impl GarbageCollector {
     ) -> Result<HybridTime, CatalogError> {
         let plan = ReplicaPlan::for_partition(layout, partition, n, Level::Strict)?;
         let bounds_changes = layout.splits().changes;
-        if plan.is_owner(self.catalog.coordinator.site().node) {
+        if plan.is_owner(self.catalog.coordinator.context().node) {
             return Ok(self.catalog.purge_watermark_as_of(partition, bounds_changes));
         }
         let request = CatalogRequest::PurgeFloor { partition: partition.as_u32(), bounds_changes };
-        let me = self.catalog.coordinator.site().node;
+        let me = self.catalog.coordinator.context().node;
         for replica in plan.nearest_first(me, &**self.catalog.coordinator.peers()) {
             // The watermark of any replica is sufficient, so try the next replica on failure.
             if let Ok(CatalogReply::PurgeFloor { floor: watermark }) =
@@ -350,7 +350,7 @@ impl GarbageCollector {
         let n = suspects.iter().map(|suspect| suspect.n).max().unwrap_or(1);
         let referenced_extents = self.referenced_extents(object, n, &suspects).await?;
         let (partition, since) =
-            (self.partition_of(object)?, self.catalog.coordinator.site().date());
+            (self.partition_of(object)?, self.catalog.coordinator.context().date());
         let referrers = |started_at| Some(self.all_referrers(object, started_at));
         let rows = self.catalog.coordinator.replica().rows();
         let mut batch = Batch::new();

@@ -124,7 +124,7 @@ impl GarbageCollector {
         let mut batch = Batch::new();
         notes.keys.iter().for_each(|key| batch.delete(Family::Unrefs, key.clone()));
         if let Verdict::Noted(state, dead) = verdict {
-            let written = self.catalog.coordinator.site().date();
+            let written = self.catalog.coordinator.context().date();
             PackNote { state, dead, written, ..notes.summary.clone() }.store(&mut batch)?;
         }
         let rows = self.catalog.coordinator.replica().rows();
@@ -264,11 +264,12 @@ impl PackCollector {
         }
         if self.from != NOTES_PREFIX {
             let busy = u64::from(self.gc.catalog.coordinator.replica().pause_millis());
-            return NextStep::after(PAGE_PAUSE + Duration::from_millis(busy)).telling(&result);
+            return NextStep::after(PAGE_PAUSE + Duration::from_millis(busy))
+                .with_error_of(&result);
         }
         DEAD_BYTES.set(i64::try_from(std::mem::take(&mut self.dead_bytes)).unwrap_or(i64::MAX));
         let pause = (self.collection.read_grace / 10).clamp(PASS_PAUSE_MIN, PASS_PAUSE_MAX);
-        NextStep::after(pause).telling(&result)
+        NextStep::after(pause).with_error_of(&result)
     }
 
     /// Reviews the first due pack in the page at `start`, and advances the pass.
@@ -284,7 +285,7 @@ impl PackCollector {
             grace: if is_low_on_space { read_grace_min } else { read_grace },
             settings,
             may_repack: settings.enabled && catalog.packing_obstacle(&self.repair).await.is_none(),
-            now: catalog.coordinator.site().time_of_day().0,
+            now: catalog.coordinator.context().time_of_day().0,
         };
         let (layout, mut packs) = (catalog.coordinator.layout()?, packs.into_iter().peekable());
         self.from = next.unwrap_or_else(|| NOTES_PREFIX.to_vec());

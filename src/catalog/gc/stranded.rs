@@ -49,7 +49,7 @@ impl GarbageCollector {
         if stranded.is_empty() {
             return next;
         }
-        let clock = &self.catalog.coordinator.site().clock;
+        let clock = &self.catalog.coordinator.context().clock;
         let started = clock.monotonic();
         let is_recheck = recheck_at.is_none_or(|at| at <= started);
         let mut by_object: BTreeMap<ObjectName, Vec<TrackedExtent>> = BTreeMap::new();
@@ -68,7 +68,7 @@ impl GarbageCollector {
             let now = clock.monotonic();
             *recheck_at = Some(now + RECHECK_DELAY.max(now.since(started) * RECHECK_PAUSE_FACTOR));
         }
-        next.within(RECHECK_DELAY).telling(&result)
+        next.within(RECHECK_DELAY).with_error_of(&result)
     }
 
     async fn check_object(

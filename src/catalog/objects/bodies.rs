@@ -122,7 +122,7 @@ impl Catalog {
     }
 
     fn body_cipher(&self, encryption: Option<Box<Encryption>>) -> Result<BodyCipher, CatalogError> {
-        let entropy = &*self.coordinator.site().entropy;
+        let entropy = &*self.coordinator.context().entropy;
         let with_key = |encryption: Box<Encryption>| {
             let key = encryption.new_body(entropy)?;
             Ok::<_, CatalogError>((encryption, key))

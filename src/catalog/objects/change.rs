@@ -69,7 +69,7 @@ impl Catalog {
         update: Arc<UpdateRecordFn>,
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
-        let site = self.coordinator.site();
+        let site = self.coordinator.context();
         if bucket.level != Level::Strong {
             return self.read_then_write(bucket, key, &*update, started_at).await;
         }

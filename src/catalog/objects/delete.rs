@@ -76,7 +76,7 @@ impl Catalog {
         let needs_object = condition.needs_object();
         let deleted = match self.check_condition(bucket, key, &condition, None).await {
             Ok(()) => {
-                let started_at = self.coordinator.site().now();
+                let started_at = self.coordinator.context().now();
                 self.write_object_row(bucket, key, RecordUpdate::default(), condition, started_at)
                     .await
             }
@@ -114,7 +114,7 @@ impl Catalog {
             condition.evaluate(current).map(|()| RecordUpdate::default())
         };
         match self
-            .update_in_place(bucket, key, Arc::new(update), self.coordinator.site().now())
+            .update_in_place(bucket, key, Arc::new(update), self.coordinator.context().now())
             .await
         {
             // A missing version counts as already deleted.

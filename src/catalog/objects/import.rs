@@ -60,7 +60,7 @@ impl Catalog {
         let Some(import) = import_of(bucket) else { return Ok(false) };
         let reservation = self.reserve_quota(bucket, StorageAmount::one(object.size)).await?;
         let encryption = Box::pin(self.import_encryption(bucket, key, &object)).await?;
-        let started_at = self.coordinator.site().now();
+        let started_at = self.coordinator.context().now();
         let mut metadata = object.into_stored(bucket.settings.class);
         metadata.encryption.clone_from(&encryption);
         let stored = self.store_imported_body((bucket, key), &mut metadata, body, started_at);
@@ -133,7 +133,7 @@ impl Catalog {
                 Ok(_) => return Ok(true),
                 Err(CatalogError::ConditionFailed) => return Ok(false),
                 Err(CatalogError::BucketChanging)
-                    if self.coordinator.site().clock.monotonic() < deadline =>
+                    if self.coordinator.context().clock.monotonic() < deadline =>
                 {
                     bucket = self.registry.refresh_bucket(&bucket).await?;
                 }

@@ -269,7 +269,7 @@ impl Catalog {
         let layout = self.coordinator.layout()?;
         let (partition, n) = (layout.partition_of_key(routing, key), usize::from(bucket.n));
         let plan = ReplicaPlan::for_partition(&layout, partition, n, bucket.level)?;
-        let (me, peers) = (self.coordinator.site().node, self.coordinator.peers());
+        let (me, peers) = (self.coordinator.context().node, self.coordinator.peers());
         let count_up = |nodes: &[NodeId]| {
             let is_up = |node: &&NodeId| **node == me || peers.liveness(**node) == Liveness::Up;
             nodes.iter().filter(is_up).count()
@@ -326,7 +326,7 @@ impl Catalog {
         let routed: Vec<Vec<RoutedExtent>> = stored.iter().map(StoredVersion::extents).collect();
         let mut health =
             self.blobs.prober().extent_health(&routed.concat(), n, level).await?.into_iter();
-        let now = self.coordinator.site().time_of_day().0;
+        let now = self.coordinator.context().time_of_day().0;
         let mut all = Vec::with_capacity(stored.len());
         for (stored, routed) in stored.into_iter().zip(routed) {
             let extents = routed.into_iter().zip(health.by_ref()).collect();

@@ -57,7 +57,7 @@ impl Catalog {
             self.reserve_quota(bucket, StorageAmount::one(declared_length.unwrap_or(0))).await?;
         // Take the start time before storing any data, because replicas use it to reject records
         // whose data may have been garbage collected.
-        let started_at = self.coordinator.site().now();
+        let started_at = self.coordinator.context().now();
         let class = object.class.unwrap_or(bucket.settings.class);
         let params = self.extent_write_params_for_class(class, bucket, &key, started_at)?;
         let original = object.encryption.clone();

@@ -72,7 +72,7 @@ impl Catalog {
         version: Option<VersionId>,
         change: Arc<UpdateObjectFn>,
     ) -> Result<PutReceipt, CatalogError> {
-        let started_at = self.coordinator.site().now();
+        let started_at = self.coordinator.context().now();
         if bucket.is_versioned() {
             return self.change_version(bucket, key, version, change, started_at).await;
         }
@@ -121,7 +121,7 @@ impl Catalog {
                 Some(StoredObject { headers, settings, data_write, stamps: None, ..object });
             Ok(RecordUpdate { object, inline: inline.clone(), ..RecordUpdate::default() })
         };
-        self.update_in_place(bucket, key, Arc::new(replace), self.coordinator.site().now()).await
+        self.update_in_place(bucket, key, Arc::new(replace), self.coordinator.context().now()).await
     }
 
     /// Returns whether two writes of one key may reference the same extents. Sharing is not allowed

@@ -97,7 +97,7 @@ impl Catalog {
             }
             // Take the start time before storing any data, because replicas use it to reject
             // records whose data may have been garbage collected.
-            let started_at = self.coordinator.site().start_time();
+            let started_at = self.coordinator.context().start_time();
             let params = self.extent_write_params_for_class(class, bucket, key, started_at)?;
             // The packer and the re-encoder move small and packed bodies after the class changed.
             let stays = found.object.has_small_body(self.limits.attached_max)
@@ -137,7 +137,7 @@ impl Catalog {
         extents: &mut [ExtentRef],
         code: Option<Code>,
     ) -> Result<bool, CatalogError> {
-        let clock = Arc::clone(&self.coordinator.site().clock);
+        let clock = Arc::clone(&self.coordinator.context().clock);
         let deadline = deadline_in(&*clock, BATCH_TIME_MAX);
         let (count, mut moved) = (extents.len(), false);
         for extent in extents {
@@ -172,7 +172,7 @@ impl Catalog {
         while let Some(piece) = old.next().await {
             writer.push(piece?).await?;
             let pause = u64::from(self.coordinator.replica().pause_millis());
-            self.coordinator.site().clock.sleep(Duration::from_millis(pause)).await;
+            self.coordinator.context().clock.sleep(Duration::from_millis(pause)).await;
         }
         let new = match writer.finish().await?[..] {
             [new] if new.length == extent.length => new,
@@ -196,7 +196,7 @@ impl Catalog {
         extent: ExtentRef,
         n: usize,
     ) -> Result<(), CatalogError> {
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         let deadline = deadline_in(&**clock, SHARE_TIMEOUT);
         let routing = Bytes::copy_from_slice(extent.id.as_bytes());
         loop {

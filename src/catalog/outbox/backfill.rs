@@ -32,7 +32,7 @@ impl Catalog {
         subscription: SubscriptionId,
         versions: &[Option<VersionId>],
     ) -> Result<(), CatalogError> {
-        let (row, context) = (object_row(bucket, key), self.coordinator.site());
+        let (row, context) = (object_row(bucket, key), self.coordinator.context());
         let follows_rules =
             bucket.settings.subscriptions.of(Purpose::Replication).any(|it| it.id == subscription);
         for versions in versions.chunks(VERSIONS_PER_ROUND) {

@@ -88,7 +88,7 @@ impl Responsibility {
         *self.by_partition.entry(partition).or_insert_with(|| {
             let coordinator = &self.catalog.coordinator;
             let is_up = |node: &NodeId| {
-                *node == coordinator.site().node
+                *node == coordinator.context().node
                     || coordinator.peers().liveness(*node) == Liveness::Up
             };
             let replicas = ReplicaSet::of(&self.layout, partition);
@@ -98,7 +98,7 @@ impl Responsibility {
 
     /// Returns whether this node delivers the changes of a row.
     pub(super) fn is_mine(&mut self, row: &RowKey) -> bool {
-        self.node_for(row) == Some(self.catalog.coordinator.site().node)
+        self.node_for(row) == Some(self.catalog.coordinator.context().node)
     }
 }
 
@@ -154,11 +154,11 @@ impl Census {
     }
 
     async fn step(&mut self) -> NextStep {
-        let clock = Arc::clone(&self.catalog.coordinator.site().clock);
+        let clock = Arc::clone(&self.catalog.coordinator.context().clock);
         let started = clock.monotonic();
         let counted = self.count().await;
         let pause = INTERVAL.max(clock.monotonic().since(started) * (TIME_DIVISOR - 1));
-        let next = NextStep::after(pause).telling(&counted);
+        let next = NextStep::after(pause).with_error_of(&counted);
         if let Ok(lanes) = counted {
             self.publish(&lanes, clock.wall());
             self.schedule(lanes);
@@ -168,7 +168,7 @@ impl Census {
 
     async fn count(&self) -> Result<BTreeMap<LaneId, LaneCount>, CatalogError> {
         let (coordinator, mut lanes) = (&self.catalog.coordinator, BTreeMap::new());
-        let (now, mut rest) = (coordinator.site().clock.wall(), Some(whole_index()));
+        let (now, mut rest) = (coordinator.context().clock.wall(), Some(whole_index()));
         while let Some(range) = rest {
             let page = read_page(coordinator.replica().rows(), range, PAGE_ROWS).await;
             let (entries, next) = page.map_err(ReplicationError::from)?;
@@ -226,7 +226,7 @@ impl Census {
                 reports.iter().map(|(node, it)| call_peer::<CatalogReply>(&coordinator, *node, it));
             drop(join_all(calls).await);
         };
-        self.catalog.coordinator.site().tasks.spawn("overdue rows", send.boxed()).detach();
+        self.catalog.coordinator.context().tasks.spawn("overdue rows", send.boxed()).detach();
     }
 
     /// Updates the status, the metrics, the gossip fact and the set of overflowing targets.
@@ -281,7 +281,7 @@ impl Census {
 
     /// Adds the backlogs of the peers to `own`, and determines the targets that exceed their limit.
     fn apply_limits(&self, mut own: Vec<TargetBacklog>) {
-        let me = self.catalog.coordinator.site().node;
+        let me = self.catalog.coordinator.context().node;
         let is_used = !own.is_empty() || self.catalog.registry.has_subscriptions();
         let peers = if is_used { self.gossip.peers() } else { Vec::new() };
         for peer in peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up) {

@@ -252,7 +252,7 @@ impl KeyDrain {
         match result {
             Ok(()) => {
                 count("delivered");
-                let now = self.catalog.coordinator.site().clock.wall();
+                let now = self.catalog.coordinator.context().clock.wall();
                 let lag = std::time::Duration::from_millis(now.0.saturating_sub(change.time.0));
                 DELIVERY_LAG.with_label_values(&[target, purpose]).observe(lag.as_secs_f64());
                 probe::crash_point("change delivered, not acknowledged");

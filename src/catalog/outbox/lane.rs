@@ -131,7 +131,7 @@ pub(super) struct Lane {
 impl Lane {
     /// Runs a lane until its task is cancelled.
     pub(super) async fn run(parts: LaneParts) {
-        let clock = Arc::clone(&parts.catalog.coordinator.site().clock);
+        let clock = Arc::clone(&parts.catalog.coordinator.context().clock);
         let mut lane = Self {
             paused_until: clock.monotonic(),
             parts,

@@ -145,7 +145,7 @@ impl Catalog {
     /// # Errors
     /// Returns [`CatalogError::Refused`] with the name of a target that still has pending changes.
     pub async fn await_deliveries(&self, bucket: &BucketRecord) -> Result<(), CatalogError> {
-        let clock = &*self.coordinator.site().clock;
+        let clock = &*self.coordinator.context().clock;
         let deadline = deadline_in(clock, DELETION_WAIT);
         let subscriptions = bucket.settings.subscriptions.iter();
         for subscription in subscriptions.filter(|it| it.purpose() != Purpose::Import) {
@@ -170,7 +170,7 @@ impl Catalog {
         &self,
         request: CatalogRequest,
     ) -> Result<Vec<(NodeId, Option<CatalogReply>)>, CatalogError> {
-        let (layout, me) = (self.coordinator.layout()?, self.coordinator.site().node);
+        let (layout, me) = (self.coordinator.layout()?, self.coordinator.context().node);
         let is_up =
             |node: &NodeId| *node == me || self.coordinator.peers().liveness(*node) == Liveness::Up;
         let nodes: Vec<NodeId> = layout.members().iter().map(|it| it.node).filter(is_up).collect();

@@ -61,7 +61,7 @@ impl Dispatcher {
                 mailbox: Arc::clone(&mailbox),
                 permits: self.permits_for(id),
             };
-            let tasks = &self.catalog.coordinator.site().tasks;
+            let tasks = &self.catalog.coordinator.context().tasks;
             self.lanes.insert(id, (mailbox, tasks.spawn("outbox lane", Lane::run(parts).boxed())));
         }
     }

@@ -266,7 +266,7 @@ impl Catalog {
     /// Sleeps while this node is busy with client requests.
     pub(super) async fn yield_to_clients(&self) {
         let busy = u64::from(self.coordinator.replica().pause_millis());
-        self.coordinator.site().clock.sleep(std::time::Duration::from_millis(busy)).await;
+        self.coordinator.context().clock.sleep(std::time::Duration::from_millis(busy)).await;
     }
 }
 

@@ -79,7 +79,7 @@ impl Catalog {
         let mut status = self.packing.status_of(bucket.id);
         let Ok(layout) = self.coordinator.layout() else { return status };
         let (me, request) =
-            (self.coordinator.site().node, CatalogRequest::Packing { bucket: bucket.id });
+            (self.coordinator.context().node, CatalogRequest::Packing { bucket: bucket.id });
         let members = layout.members().iter().map(|member| member.node);
         let peers = members.filter(|node| *node != me && self.appears_up(*node));
         let queries: Vec<_> =
@@ -95,7 +95,7 @@ impl Catalog {
 
 impl Packer {
     fn now(&self) -> Monotonic {
-        self.catalog.coordinator.site().clock.monotonic()
+        self.catalog.coordinator.context().clock.monotonic()
     }
 
     async fn step(&mut self) -> NextStep {
@@ -132,7 +132,7 @@ impl Packer {
             pause += round_pause;
         }
         let busy = u64::from(self.catalog.coordinator.replica().pause_millis());
-        NextStep::after(pause + Duration::from_millis(busy)).telling(&result)
+        NextStep::after(pause + Duration::from_millis(busy)).with_error_of(&result)
     }
 
     /// Queues a scan of each bucket that may have work.

@@ -99,7 +99,7 @@ impl Catalog {
     /// a replica, this is the number of all live replicas, and at least one.
     pub(crate) fn rank_for_row(&self, layout: &Layout, row: &RowKey, n: usize) -> u32 {
         let (replicas, me) =
-            (ReplicaSet::of(layout, row.partition(layout)), self.coordinator.site().node);
+            (ReplicaSet::of(layout, row.partition(layout)), self.coordinator.context().node);
         let live = || replicas.owners(n).iter().filter(|node| self.appears_up(**node));
         let rank = live().position(|node| *node == me).unwrap_or_else(|| live().count().max(1));
         u32::try_from(rank).unwrap_or(u32::MAX)
@@ -115,7 +115,8 @@ impl Catalog {
         let Some((table, from)) = scan.cursor.take() else { return Ok(()) };
         let routing = Bytes::copy_from_slice(bucket.id.as_bytes());
         let page = self.coordinator.replica().local_page(table, routing, &from).await?;
-        let (layout, now) = (self.coordinator.layout()?, self.coordinator.site().time_of_day().0);
+        let (layout, now) =
+            (self.coordinator.layout()?, self.coordinator.context().time_of_day().0);
         for LocalRow { row, record, .. } in &page.rows {
             // Repair restores a corrupt row, and a later scan finds it.
             let Ok(Some(found)) = RowVersion::decode(table, &row.sort, record) else { continue };

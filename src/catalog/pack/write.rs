@@ -42,7 +42,7 @@ fn unavailable(reason: String) -> CatalogError {
 impl Catalog {
     /// Returns whether `node` appears to be running.
     pub(super) fn appears_up(&self, node: NodeId) -> bool {
-        node == self.coordinator.site().node
+        node == self.coordinator.context().node
             || self.coordinator.peers().liveness(node) == Liveness::Up
     }
 
@@ -58,7 +58,7 @@ impl Catalog {
         }
         let is_short = self.blobs.used_percent().await.is_ok_and(|used| used >= USED_PERCENT_MAX);
         (is_short && !is_planted(Mutation::PackOnFullDisks)).then(|| {
-            let node = self.coordinator.peers().name_of(self.coordinator.site().node);
+            let node = self.coordinator.peers().name_of(self.coordinator.context().node);
             format!("the disks of node {node} are nearly full: delete objects or add capacity")
         })
     }
@@ -208,7 +208,7 @@ impl Catalog {
             IndexEntry::new(&member.key, member.version, member.length())
         };
         let index = PackIndex { entries: bodies.iter().map(entry).collect() };
-        let (context, header) = (self.coordinator.site(), index.header()?);
+        let (context, header) = (self.coordinator.context(), index.header()?);
         let (started, first_offset) = (context.clock.monotonic(), header.len() as u64);
         let params = BlobWriteParams {
             object: index.name(shard),
@@ -257,7 +257,7 @@ impl Catalog {
                 return Err(unavailable(format!("a plan leaves too few nodes for {code}")));
             }
             let started_at = match is_planted(Mutation::PackSwapsLate) {
-                true => self.coordinator.site().now(),
+                true => self.coordinator.context().now(),
                 false => begun,
             };
             let mut swaps = Vec::with_capacity(members.len());
@@ -286,7 +286,7 @@ impl Catalog {
         bodies: Vec<LoadedBody>,
     ) -> Result<StorageAmount, CatalogError> {
         probe::sometimes("a body moves from a pack to its own extent");
-        let (clock, mut moved) = (&self.coordinator.site().clock, StorageAmount::default());
+        let (clock, mut moved) = (&self.coordinator.context().clock, StorageAmount::default());
         for bodies in bodies.chunks(CONCURRENT_MEMBERS) {
             let started = clock.monotonic();
             let moves: Vec<_> =
@@ -306,7 +306,7 @@ impl Catalog {
         level: Level,
         (member, bytes): &LoadedBody,
     ) -> Result<bool, CatalogError> {
-        let started_at = self.coordinator.site().start_time();
+        let started_at = self.coordinator.context().start_time();
         let params = BlobWriteParams {
             level: Level::Strict,
             ..extent_write_params(bucket, &member.key, started_at)

@@ -36,7 +36,7 @@ pub(super) fn may_be_too_wide(layout: &Layout, bucket: &BucketRecord) -> bool {
 
 impl Catalog {
     pub(super) fn is_node_up(&self, node: NodeId) -> bool {
-        node == self.coordinator.site().node
+        node == self.coordinator.context().node
             || self.coordinator.peers().liveness(node) == Liveness::Up
     }
 
@@ -53,7 +53,7 @@ impl Catalog {
         let is_own = |segment: &ShardSegment| {
             let up = self.live_replicas(layout, bucket, segment).into_iter();
             up.min_by_key(|node| layout.course().lost.contains(node))
-                == Some(self.coordinator.site().node)
+                == Some(self.coordinator.context().node)
         };
         segments_of(layout, bucket).into_iter().filter(is_own).collect()
     }
@@ -109,7 +109,7 @@ impl Catalog {
         for segment in segments_of(&layout, bucket) {
             nodes.extend(self.live_replicas(&layout, bucket, &segment));
         }
-        nodes.remove(&self.coordinator.site().node);
+        nodes.remove(&self.coordinator.context().node);
         let request = CatalogRequest::Reencoding { bucket: bucket.id };
         let queries = nodes.into_iter().map(|node| call_peer(&self.coordinator, node, &request));
         for reply in join_all(queries).await {

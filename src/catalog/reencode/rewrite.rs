@@ -50,7 +50,7 @@ impl Catalog {
     ) -> Result<RewriteResult, CatalogError> {
         // Take the start time before storing any data, because replicas use it to reject records
         // whose extents may have been garbage collected.
-        let started_at = self.coordinator.site().start_time();
+        let started_at = self.coordinator.context().start_time();
         let body = self.reread(shard, listed).await?.filter(|body| {
             !matches!(body.location, BodyLocation::Inline { .. } | BodyLocation::Attached(_))
                 && !matches!(body.holder, BodyRecord::Completion)
@@ -107,7 +107,7 @@ impl Catalog {
         extents: &mut [ExtentRef],
         permit: RewritePermit,
     ) -> Result<RewriteResult, CatalogError> {
-        let clock = &*self.coordinator.site().clock;
+        let clock = &*self.coordinator.context().clock;
         let deadline = deadline_in(clock, BATCH_MAX);
         let (count, mut copied, mut failure) = (extents.len(), 0, None);
         for extent in extents {
@@ -156,7 +156,7 @@ impl Catalog {
         extent: ExtentRef,
         mismatch: Mismatch,
     ) -> Result<ExtentRef, CatalogError> {
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         let started = clock.monotonic();
         let copy = self.copy_extent(params.clone(), extent).await?;
         // The writer may have fallen back to replication. A replicated copy is an improvement only

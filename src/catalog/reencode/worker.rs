@@ -133,7 +133,7 @@ impl Catalog {
             repair: Arc::clone(repair),
             tasks: BTreeMap::new(),
             conditions: Conditions::default(),
-            review_at: self.coordinator.site().clock.monotonic(),
+            review_at: self.coordinator.context().clock.monotonic(),
             published: BTreeMap::new(),
         };
         LazyLock::force(&OBJECTS);
@@ -146,7 +146,7 @@ impl Catalog {
 
 impl Reencoder {
     fn now(&self) -> Monotonic {
-        self.catalog.coordinator.site().clock.monotonic()
+        self.catalog.coordinator.context().clock.monotonic()
     }
 
     async fn step(&mut self) -> NextStep {
@@ -179,7 +179,7 @@ impl Reencoder {
         let busy = u64::from(self.catalog.coordinator.replica().pause_millis());
         self.publish_status(&segment, &task);
         self.tasks.insert(segment, task);
-        NextStep::after(pause + Duration::from_millis(1 + busy)).telling(&next)
+        NextStep::after(pause + Duration::from_millis(1 + busy)).with_error_of(&next)
     }
 
     /// Returns the next shard to process. Shards that block a plan come first. Initial counts
@@ -212,7 +212,7 @@ impl Reencoder {
                 written.iter().filter_map(|it| classify_written(&task.policy, *it)).max()
             {
                 task.schedule
-                    .record_write(mismatch, self.catalog.coordinator.site().clock.monotonic());
+                    .record_write(mismatch, self.catalog.coordinator.context().clock.monotonic());
             }
         }
         self.catalog.backlog.shards.lock().retain(|segment, _| self.tasks.contains_key(segment));

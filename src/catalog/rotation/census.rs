@@ -73,7 +73,7 @@ impl KeyRotation<'_> {
     /// Returns [`CatalogError::Unavailable`] if the cluster has no layout.
     pub async fn census(self, limit: Option<Duration>) -> Result<KeyCensus, CatalogError> {
         let deadline =
-            limit.map(|limit| deadline_in(&*self.catalog.coordinator.site().clock, limit));
+            limit.map(|limit| deadline_in(&*self.catalog.coordinator.context().clock, limit));
         let members = storage_members(&self.catalog.coordinator)?;
         let counted = join_all(members.iter().map(|node| self.count_on(*node, deadline))).await;
         let (mut census, mut highest) = (KeyCensus::default(), Counts::new());
@@ -97,7 +97,7 @@ impl KeyRotation<'_> {
         node: NodeId,
         deadline: Option<Monotonic>,
     ) -> (Counts, Option<String>) {
-        let (mut counts, clock) = (Counts::new(), &*self.catalog.coordinator.site().clock);
+        let (mut counts, clock) = (Counts::new(), &*self.catalog.coordinator.context().clock);
         let counting = self.count_pages_on(node, &mut counts);
         let outcome = match deadline {
             Some(deadline) => timeout_at(clock, deadline, counting).await,
@@ -139,7 +139,7 @@ impl KeyRotation<'_> {
         from: RowCursor,
     ) -> Result<CountPage, CatalogError> {
         let (clock, replica) =
-            (&*self.catalog.coordinator.site().clock, self.catalog.coordinator.replica());
+            (&*self.catalog.coordinator.context().clock, self.catalog.coordinator.replica());
         let until = deadline_in(clock, PAGE_TIME);
         let (mut counts, mut corrupt, mut next) = (Counts::new(), 0, Some(from));
         while let Some(cursor) = next.take() {

@@ -84,7 +84,7 @@ impl KeyRotation<'_> {
     /// Counts while every member rejects new references. If the generation is unused, the fences
     /// stay in place to reject writes that are still in flight.
     async fn fenced_census_of(&self, key: &KeyGeneration) -> Result<KeyCensus, CatalogError> {
-        let id = OperationId::from_bytes(self.catalog.coordinator.site().entropy.next_id());
+        let id = OperationId::from_bytes(self.catalog.coordinator.context().entropy.next_id());
         let members = storage_members(&self.catalog.coordinator)?;
         let fence = KeyRequest::SetKeyFence { id, key: key.clone() };
         let mut census =

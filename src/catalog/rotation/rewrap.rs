@@ -133,7 +133,7 @@ impl KeyRotation<'_> {
 
     async fn rewrap_page_on(&self, node: NodeId, bucket: BucketId, from: RowCursor) -> RewrapPage {
         let request = KeyRequest::RewrapRows {
-            coordinator: self.catalog.coordinator.site().node,
+            coordinator: self.catalog.coordinator.context().node,
             bucket,
             from,
         };
@@ -158,7 +158,7 @@ impl KeyRotation<'_> {
             return Err(CatalogError::Unavailable { outcome: Outcome::None, reason });
         };
         let (clock, replica) =
-            (&*self.catalog.coordinator.site().clock, self.catalog.coordinator.replica());
+            (&*self.catalog.coordinator.context().clock, self.catalog.coordinator.replica());
         let until = deadline_in(clock, PAGE_TIME);
         let routing = Bytes::copy_from_slice(bucket.id.as_bytes());
         let (mut done, mut next) = (RewrapPage::default(), Some(from));
@@ -189,7 +189,7 @@ impl KeyRotation<'_> {
         done: &mut RewrapPage,
     ) -> Result<(), CatalogError> {
         let (layout, context) =
-            (self.catalog.coordinator.layout()?, self.catalog.coordinator.site());
+            (self.catalog.coordinator.layout()?, self.catalog.coordinator.context());
         let results = join_all(rows.iter().map(|row| self.rewrap_row(bucket, row))).await;
         let mut outgoing: BTreeMap<NodeId, Vec<Revision>> = BTreeMap::new();
         for (row, result) in rows.iter().zip(results) {

@@ -23,7 +23,7 @@ impl KeyRotation<'_> {
         node: NodeId,
         request: KeyRequest,
     ) -> Result<KeyReply, KeyCallError> {
-        match node == self.catalog.coordinator.site().node {
+        match node == self.catalog.coordinator.context().node {
             true => self.serve_key_request(request).await.into_result(),
             false => {
                 send_key_request(&self.catalog.coordinator, node, &request, REQUEST_TIMEOUT).await
@@ -40,8 +40,10 @@ impl KeyRotation<'_> {
     }
 
     async fn try_key_request(&self, request: KeyRequest) -> Result<KeyReply, CatalogError> {
-        let (replica, now) =
-            (self.catalog.coordinator.replica(), self.catalog.coordinator.site().clock.monotonic());
+        let (replica, now) = (
+            self.catalog.coordinator.replica(),
+            self.catalog.coordinator.context().clock.monotonic(),
+        );
         match request {
             KeyRequest::CountKeyReferences { from } => {
                 return self.count_local_page(from).await.map(KeyReply::Counted);

@@ -47,7 +47,7 @@ impl Uploads<'_> {
         }
         let kind = UploadKind::Upload { initiated, object, state: UploadState::Aborted };
         let row = upload_row(bucket, key, upload);
-        let started_at = self.catalog.coordinator.site().now();
+        let started_at = self.catalog.coordinator.context().now();
         let (_, served) = self.write_upload(bucket, &row, kind, started_at).await?;
         let is_aborted = self.is_aborted(bucket, key, upload).await;
         match is_aborted.map_err(CatalogError::after_durable_step)? {
@@ -64,7 +64,7 @@ impl Uploads<'_> {
         key: &Key,
         upload: UploadId,
     ) -> Result<bool, CatalogError> {
-        let clock = &self.catalog.coordinator.site().clock;
+        let clock = &self.catalog.coordinator.context().clock;
         let deadline = self.catalog.retry_deadline();
         let mut pause = POLL_INTERVAL;
         loop {

@@ -180,7 +180,7 @@ impl Uploads<'_> {
         let current = self.current_record(bucket, key).await.map_err(unknown)?;
         let own = current.filter(|record| record.upload == object.upload);
         // If the object has since been overwritten or deleted, its creation time is unknown.
-        let now = self.catalog.coordinator.site().clock.wall();
+        let now = self.catalog.coordinator.context().clock.wall();
         let modified = own.map_or(now, |record| record.modified);
         let served = ServiceLevel { level: bucket.level, degraded: false };
         let version =
@@ -205,7 +205,7 @@ impl Uploads<'_> {
             outcome_unknown: false,
         });
         let (row, started_at) =
-            (upload_row(bucket, key, upload), self.catalog.coordinator.site().now());
+            (upload_row(bucket, key, upload), self.catalog.coordinator.context().now());
         self.write_upload(bucket, &row, kind, started_at).await.map(drop)
     }
 
@@ -218,14 +218,14 @@ impl Uploads<'_> {
         properties: UploadProperties,
         request: &CompletionRequest,
     ) -> Result<UploadRow, CatalogError> {
-        let clock = &self.catalog.coordinator.site().clock;
+        let clock = &self.catalog.coordinator.context().clock;
         // The minimum read grace period is several times this timeout, so the parts' extents still
         // exist if an attempt finishes within the timeout.
         let timeout = self.catalog.coordinator.patience().answer;
         for _ in 0..ASSEMBLY_ATTEMPTS_MAX {
             let read_at = clock.monotonic();
             // Take the start time before a manifest is stored.
-            let started_at = self.catalog.coordinator.site().start_time();
+            let started_at = self.catalog.coordinator.context().start_time();
             let (object, extents) =
                 self.assemble(bucket, key, upload, &properties.object, request).await?;
             let params = extent_write_params(bucket, key, started_at);
@@ -338,7 +338,7 @@ impl Uploads<'_> {
                     record.modified
                 } else {
                     // The object was created, and a later request overwrote or deleted it.
-                    self.catalog.coordinator.site().clock.wall()
+                    self.catalog.coordinator.context().clock.wall()
                 };
                 PutReceipt { head: pending.object.to_record(key, modified), served }
             }
@@ -349,7 +349,7 @@ impl Uploads<'_> {
             }
             record => {
                 let since = match record {
-                    Some(_) => self.catalog.coordinator.site().now(),
+                    Some(_) => self.catalog.coordinator.context().now(),
                     None => self.start_time_for_absent_key(&pending),
                 };
                 let new = RecordUpdate {
@@ -378,7 +378,7 @@ impl Uploads<'_> {
         pending: &PendingCompletion,
     ) -> Result<PutReceipt, CatalogError> {
         let mut base = pending.base;
-        let context = self.catalog.coordinator.site();
+        let context = self.catalog.coordinator.context();
         let deadline = self.catalog.retry_deadline();
         loop {
             match self.replace_base(bucket, key, pending, base).await {
@@ -461,7 +461,7 @@ impl Uploads<'_> {
             // The intent was recorded after the parts and timestamped by a replica with a correct
             // clock.
             _ => {
-                let now = self.catalog.coordinator.site().now();
+                let now = self.catalog.coordinator.context().now();
                 now.max(earliest_version_time(pending.upload)).max(pending.stamp.time)
             }
         };
@@ -474,7 +474,7 @@ impl Uploads<'_> {
     /// the time of the first step, so that the replicas reject the write in that case.
     fn start_time_for_absent_key(&self, pending: &PendingCompletion) -> HybridTime {
         match pending.attempt {
-            CompletionAttempt::First => self.catalog.coordinator.site().now(),
+            CompletionAttempt::First => self.catalog.coordinator.context().now(),
             CompletionAttempt::Resumed => pending.stamp.time,
         }
     }
@@ -505,11 +505,13 @@ impl Uploads<'_> {
         pending: &PendingCompletion,
     ) -> Result<(), CatalogError> {
         let metadata = Box::new(pending.object.clone());
-        let modified = self.catalog.coordinator.site().clock.wall();
+        let modified = self.catalog.coordinator.context().clock.wall();
         let state = UploadState::Completed { metadata, modified, outcome_unknown: true };
         let (row, kind) =
             (upload_row(bucket, key, pending.upload), pending.properties.clone().with_state(state));
-        self.write_upload(bucket, &row, kind, self.catalog.coordinator.site().now()).await.map(drop)
+        self.write_upload(bucket, &row, kind, self.catalog.coordinator.context().now())
+            .await
+            .map(drop)
     }
 }
 

@@ -93,7 +93,7 @@ impl Uploads<'_> {
                 }
                 checked => checked.map(|()| None)?,
             };
-        let started_at = self.catalog.coordinator.site().now();
+        let started_at = self.catalog.coordinator.context().now();
         let (object, extents) =
             self.assemble(bucket, key, upload, &properties.object, &request).await?;
         if let Some(rejection) = rejection
@@ -104,7 +104,8 @@ impl Uploads<'_> {
         let params = extent_write_params(bucket, key, started_at);
         let object =
             StoredObject { body: self.catalog.body_location(params, extents).await?, ..object };
-        let operation = OperationId::from_bytes(self.catalog.coordinator.site().entropy.next_id());
+        let operation =
+            OperationId::from_bytes(self.catalog.coordinator.context().entropy.next_id());
         let row = upload_row(bucket, key, upload);
         let open = properties.clone().with_state(UploadState::Open);
         let attempt = AttemptRecord { row, upload: open, operation, started_at };
@@ -176,7 +177,7 @@ impl Uploads<'_> {
         key: &Key,
         ConditionalObject { upload, object, condition, started_at }: ConditionalObject<'_>,
     ) -> Result<PutReceipt, CatalogError> {
-        let site = self.catalog.coordinator.site();
+        let site = self.catalog.coordinator.context();
         let deadline = self.catalog.retry_deadline();
         loop {
             // Read the object record before the upload. A request that creates the object marks the

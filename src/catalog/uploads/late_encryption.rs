@@ -94,7 +94,7 @@ impl Uploads<'_> {
         let object = NewObject { encryption, late_key, ..object };
         let kind = UploadKind::Upload { initiated, object, state: UploadState::Open };
         let (row, started_at) =
-            (upload_row(bucket, &key, upload), self.catalog.coordinator.site().now());
+            (upload_row(bucket, &key, upload), self.catalog.coordinator.context().now());
         let (written, _) = self.write_upload(bucket, &row, kind, started_at).await?;
         let open = written.summary(&key, upload).ok_or(CatalogError::NoSuchUpload)?;
         if open.object.encryption.is_some() { Ok(open) } else { Err(retry_error(upload)) }

@@ -99,7 +99,7 @@ impl Uploads<'_> {
         object: NewObject,
     ) -> Result<(UploadId, ServiceLevel), CatalogError> {
         check_client_write(bucket)?;
-        let context = self.catalog.coordinator.site();
+        let context = self.catalog.coordinator.context();
         let initiated = context.clock.wall();
         // The ID starts with a timestamp in milliseconds, so that the uploads of a key sort by
         // creation time. The time is checked against the clocks of peers, because no version
@@ -232,8 +232,8 @@ impl Uploads<'_> {
         let _body_permit = self.catalog.bodies.try_acquire()?;
         // Another node's clock will timestamp the version, so this node's clock must not be far
         // ahead.
-        self.catalog.coordinator.site().check_clock_lead(CLOCK_SKEW_MAX / 2)?;
-        let started_at = self.catalog.coordinator.site().start_time();
+        self.catalog.coordinator.context().check_clock_lead(CLOCK_SKEW_MAX / 2)?;
+        let started_at = self.catalog.coordinator.context().start_time();
         // Parts of any size are stored as standalone extents, so that a completion only has to
         // reference them.
         let class = open.object.class.unwrap_or_default();

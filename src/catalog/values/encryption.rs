@@ -41,7 +41,7 @@ impl KvStore<'_> {
         let Some(NamedKey { generation, secret, .. }) = encryption_key else {
             return Ok(KvValue::new(value));
         };
-        let salt = Salt::new(self.coordinator.site().entropy.next_id());
+        let salt = Salt::new(self.coordinator.context().entropy.next_id());
         let wrapped = secret.wrap(&value, &associated_data(bucket, key), salt)?;
         Ok(KvValue::encrypted(wrapped.into(), *generation))
     }

@@ -104,7 +104,7 @@ impl Catalog {
                 let pause = u64::from(reclaimer.catalog.coordinator.replica().pause_millis());
                 let pause =
                     if let Ok(true) = result { Duration::from_millis(pause) } else { PAUSE };
-                Some(NextStep::after(pause).telling(&result))
+                Some(NextStep::after(pause).with_error_of(&result))
             }
             .boxed()
         };
@@ -163,7 +163,7 @@ async fn reclaim(catalog: &Catalog, entry: Vec<u8>, now: UnixMillis) -> Result<(
     let (Some(bucket), Ok(key)) = (bucket, Key::new(row.sort.clone())) else { return Ok(()) };
     let segment = layout.segment_of_key(&row.routing, &row.sort);
     let first = catalog.live_replicas(&layout, &bucket, &segment).first().copied();
-    if first != Some(catalog.coordinator.site().node) && !is_overdue {
+    if first != Some(catalog.coordinator.context().node) && !is_overdue {
         return Ok(());
     }
     match row.table {

@@ -82,7 +82,7 @@ impl Catalog {
             // Keys are spread evenly over the shards, but a common prefix can occur in all of them.
             max: if query.delimiter.is_some() { query.max } else { query.max / 8 + 8 },
         };
-        let me = self.coordinator.site().node;
+        let me = self.coordinator.context().node;
         let mut replicas = self.live_replicas(&layout, bucket, &segment);
         replicas.sort_by_key(|node| *node != me);
         for node in replicas {

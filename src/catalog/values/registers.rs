@@ -242,7 +242,7 @@ impl KvStore<'_> {
             let encode =
                 |value| encode_format(&RegisterRow::from_request((bucket.id, epoch), value));
             let wanted = OperationKind::Write(encode(value.clone())?.into(), Bytes::new());
-            let (era, begun) = (era_of(epoch), self.coordinator.site().now());
+            let (era, begun) = (era_of(epoch), self.coordinator.context().now());
             let operation =
                 PaxosOperation { n, era, begun, wanted, tombstone: encode(None)?.into() };
             match self.coordinator.resolve(&row, operation).await {
@@ -274,7 +274,7 @@ impl KvStore<'_> {
         let mut may_retry = true;
         loop {
             let (version, update) = ((bucket.id, epoch), update.clone());
-            let (era, begun) = (era_of(epoch), self.coordinator.site().now());
+            let (era, begun) = (era_of(epoch), self.coordinator.context().now());
             let tombstone = RegisterRow::from_request(version, None);
             let subject = RowToChange { row: &row, n, era, begun, tombstone, keeps_base: false };
             let build = move |current: Option<&RegisterRow>, _: &Bytes| {

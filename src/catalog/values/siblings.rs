@@ -268,7 +268,7 @@ impl KvStore<'_> {
     }
 
     fn start(self) -> HybridTime {
-        self.coordinator.site().now()
+        self.coordinator.context().now()
     }
 
     /// Sends a request to the replicas. Retries once if the bucket changed concurrently.

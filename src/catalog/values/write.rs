@@ -230,7 +230,7 @@ impl KvStore<'_> {
         let expires = write.ttl.map(|ttl| {
             let millis = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
             // The time for comparisons errs on the early side, which would shorten a lease here.
-            let node = self.coordinator.site();
+            let node = self.coordinator.context();
             let start = node.clocks.agreed(node.clock.wall(), node.clock.monotonic());
             UnixMillis(start.0.saturating_add(millis))
         });

@@ -46,10 +46,10 @@ impl Catalog {
     ) -> Result<PutReceipt, CatalogError> {
         // The object in the origin of an import is the version that this one replaces.
         self.fetch_from_origin(bucket, key).await?;
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         let deadline = self.retry_deadline();
         let _key_guard = self.lock_key(bucket, key, deadline).await?;
-        let salt = self.coordinator.site().entropy.next_u64();
+        let salt = self.coordinator.context().entropy.next_u64();
         let mut bucket = bucket.clone();
         let mut pending =
             PendingVersion { salt, started_at, previous_order: 0, versioning: bucket.versioning };
@@ -79,7 +79,7 @@ impl Catalog {
         key: &Key,
         deadline: Monotonic,
     ) -> Result<OwnedMutexGuard<()>, CatalogError> {
-        let (row, clock) = (object_row(bucket, key), &*self.coordinator.site().clock);
+        let (row, clock) = (object_row(bucket, key), &*self.coordinator.context().clock);
         let guard = self.key_locks.wait_until(&row, clock, deadline).await;
         guard.ok_or_else(|| CatalogError::SlowDown {
             reason: "timed out waiting for other requests on the same key".to_owned(),
@@ -123,7 +123,8 @@ impl Catalog {
         let update = Arc::clone(update);
         // Use the local clock, not the time that was checked against the clocks of peers. A single
         // peer with a slow clock would make retention end too early.
-        let (rule, now) = (bucket.lock.unwrap_or_default(), self.coordinator.site().clock.wall());
+        let (rule, now) =
+            (bucket.lock.unwrap_or_default(), self.coordinator.context().clock.wall());
         let successor = move |current: Option<&ObjectRow>, inline: &Bytes| {
             let mut new = update(current, inline)?;
             if let Some(object) = &mut new.object {

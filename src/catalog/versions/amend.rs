@@ -46,7 +46,7 @@ impl Catalog {
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
         self.fetch_from_origin(bucket, key).await?;
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         let deadline = self.retry_deadline();
         let mut bucket = bucket.clone();
         loop {
@@ -78,8 +78,14 @@ impl Catalog {
         let change = move |object: &StoredObject| {
             Ok(StoredObject { lock: change(&object.settings, object.lock)?, ..object.clone() })
         };
-        self.change_version(bucket, key, version, Arc::new(change), self.coordinator.site().now())
-            .await
+        self.change_version(
+            bucket,
+            key,
+            version,
+            Arc::new(change),
+            self.coordinator.context().now(),
+        )
+        .await
     }
 
     async fn try_to_amend(

@@ -86,7 +86,7 @@ impl Catalog {
         if version == VersionId::Null {
             self.fetch_from_origin(bucket, key).await?;
         }
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         let deadline = self.retry_deadline();
         let _key_guard = self.lock_key(bucket, key, deadline).await?;
         let mut bucket = bucket.clone();
@@ -120,7 +120,7 @@ impl Catalog {
     /// # Errors
     /// Returns an error if the cluster has no layout yet.
     pub fn time_for_locks(&self) -> Result<UnixMillis, CatalogError> {
-        let context = self.coordinator.site();
+        let context = self.coordinator.context();
         let is_alone = self.coordinator.layout()?.members().len() < 2;
         let is_known = is_alone || context.clocks.is_heard(context.clock.monotonic());
         let is_trusted = is_known || is_planted(Mutation::BelieveOwnClock);
@@ -134,7 +134,7 @@ impl Catalog {
         version: VersionId,
         deletion: &DeletionRequest,
     ) -> Result<DeletionResult, CatalogError> {
-        let started_at = self.coordinator.site().now();
+        let started_at = self.coordinator.context().now();
         let read = self.read_object_row(bucket, key).await?;
         let reported_version = Some(version).filter(|_| bucket.is_versioned());
         let absent =
@@ -279,7 +279,7 @@ impl Catalog {
         };
         let kind = UploadKind::Upload { initiated, object, state };
         let build = |bucket: &BucketRecord| UploadRow::new(bucket, kind.clone());
-        let started_at = self.coordinator.site().now();
+        let started_at = self.coordinator.context().now();
         self.write_current(bucket, &row, build, &Bytes::new(), started_at).await.map(drop)
     }
 
@@ -325,7 +325,7 @@ impl Catalog {
         loop {
             match self.try_finish_current_deletion(bucket, key).await {
                 Err(CatalogError::Overtaken)
-                    if self.coordinator.site().clock.monotonic() < deadline => {}
+                    if self.coordinator.context().clock.monotonic() < deadline => {}
                 result => return result,
             }
         }
@@ -336,7 +336,7 @@ impl Catalog {
         bucket: &BucketRecord,
         key: &Key,
     ) -> Result<(), CatalogError> {
-        let started_at = self.coordinator.site().now();
+        let started_at = self.coordinator.context().now();
         let current_record = self.read_object_row(bucket, key).await?.row;
         let version_state = current_record.as_ref().and_then(VersionState::of);
         let (Some(current_record), Some(version_state)) = (current_record, version_state) else {

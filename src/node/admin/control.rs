@@ -66,7 +66,7 @@ impl AdminBackend {
     pub(crate) fn unavailable_reason(&self) -> Option<String> {
         self.non_member_reason().or_else(|| {
             let stopped = self.node.stopped_disk().map(|error| error.to_string());
-            stopped.or_else(|| self.node.directory.unready())
+            stopped.or_else(|| self.node.registry().unready())
         })
     }
 
@@ -77,7 +77,7 @@ impl AdminBackend {
     /// can.
     fn vote_wait_reason(&self) -> Option<String> {
         let since = self.peers.connected().unwrap_or(self.started);
-        let is_starting = self.node.seams.clock.monotonic().since(since) < VOTE_WAIT_MAX;
+        let is_starting = self.node.environment().clock.monotonic().since(since) < VOTE_WAIT_MAX;
         let is_waiting = is_starting && !*self.node.membership.confirmed().borrow();
         is_waiting.then(|| {
             "the other members have not confirmed yet that this node's data directory is current".to_owned()
@@ -85,7 +85,7 @@ impl AdminBackend {
     }
 
     pub(super) fn bucket_record(&self, name: &str) -> Result<Arc<BucketRecord>, AdminError> {
-        self.node.directory.bucket(name).ok_or_else(|| {
+        self.node.registry().bucket(name).ok_or_else(|| {
             AdminError::new(ErrorKind::NotFound, format!("bucket '{name}' does not exist"))
                 .next("quorate bucket list")
         })
@@ -93,12 +93,12 @@ impl AdminBackend {
 
     fn owner_resources(&self) -> OwnerResources {
         let mut all = OwnerResources::default();
-        for credential in self.node.directory.credentials() {
-            if let Some((_, quota)) = self.node.directory.quota_of(&credential.owner) {
+        for credential in self.node.registry().credentials() {
+            if let Some((_, quota)) = self.node.registry().quota_of(&credential.owner) {
                 all.quotas.insert(credential.owner.clone(), quota);
             }
         }
-        for bucket in self.node.directory.buckets() {
+        for bucket in self.node.registry().buckets() {
             let owned = all.buckets.entry(bucket.owner.clone()).or_default();
             owned.push(bucket.name.to_string());
             for grant in self.grants(&bucket) {
@@ -112,7 +112,7 @@ impl AdminBackend {
         let grants = bucket.settings.grants.iter();
         grants
             .map(|(owner, rights)| {
-                let credential = self.node.directory.credential_of(owner);
+                let credential = self.node.registry().credential_of(owner);
                 GrantInfo {
                     bucket: bucket.name.to_string(),
                     access_key_id: credential.as_ref().map(|it| it.access_key_id.clone()),
@@ -159,7 +159,7 @@ impl AdminBackend {
 
     fn credential(&self, access_key_id: &str) -> Result<Arc<Credential>, AdminError> {
         self.node.check_secret()?;
-        self.node.directory.credential(access_key_id).ok_or_else(|| {
+        self.node.registry().credential(access_key_id).ok_or_else(|| {
             let message = format!("access key '{access_key_id}' does not exist");
             AdminError::new(ErrorKind::NotFound, message).next("quorate key list")
         })
@@ -219,11 +219,12 @@ impl ClusterControl for AdminBackend {
     fn unready(&self) -> Option<String> {
         let is_provisioning = || !self.is_provisioned.load(Ordering::Relaxed);
         let has_sloppy_bucket =
-            || self.node.directory.buckets().iter().any(|it| it.level.is_sloppy());
+            || self.node.registry().buckets().iter().any(|it| it.level.is_sloppy());
         let reason = "the root credential and the initial buckets are still being created";
         self.unavailable_reason()
             .or_else(|| {
-                self.peers.unready_reason(self.node.seams.clock.monotonic(), has_sloppy_bucket)
+                self.peers
+                    .unready_reason(self.node.environment().clock.monotonic(), has_sloppy_bucket)
             })
             .or_else(|| is_provisioning().then(|| reason.to_owned()))
             .or_else(|| self.vote_wait_reason())
@@ -267,11 +268,11 @@ impl ClusterControl for AdminBackend {
     }
 
     fn bucket_logging(&self, name: &str) -> Option<AccessLogging> {
-        self.node.directory.bucket(name)?.settings.logging.clone()
+        self.node.registry().bucket(name)?.settings.logging.clone()
     }
 
     fn bucket_website(&self, name: &str) -> Option<Website> {
-        self.node.directory.bucket(name)?.settings.website.clone()
+        self.node.registry().bucket(name)?.settings.website.clone()
     }
 
     fn traffic(&self) -> TrafficReport {
@@ -381,12 +382,12 @@ impl ClusterControl for AdminBackend {
             settings: Arc::new(settings),
             ..CreateBucket::new(name, owner, level)
         };
-        let created = self.node.directory.create_bucket(creation).await;
+        let created = self.node.registry().create_bucket(creation).await;
         created.map(|bucket| self.bucket_info(&bucket)).map_err(|error| self.registry_error(error))
     }
 
     async fn buckets(&self) -> Result<Vec<BucketInfo>, AdminError> {
-        let buckets = self.node.directory.buckets();
+        let buckets = self.node.registry().buckets();
         Ok(buckets.iter().map(|bucket| self.bucket_info(bucket)).collect())
     }
 
@@ -410,7 +411,7 @@ impl ClusterControl for AdminBackend {
         request: SetBucketRequest,
     ) -> Result<BucketInfo, AdminError> {
         let mut bucket = self.bucket_record(name)?;
-        let registry = &self.node.directory;
+        let registry = self.node.registry();
         if let Some(class) = request.class {
             self.node.catalog.code_of(class, &bucket).map_err(|error| self.catalog_error(error))?;
             let changed = registry.change_settings(&bucket, SettingsChange::Class(class)).await;
@@ -444,7 +445,7 @@ impl ClusterControl for AdminBackend {
         ];
         for (rights, change) in changes {
             if !rights.is_empty() {
-                let changed = self.node.directory.change_settings(&bucket, change).await;
+                let changed = self.node.registry().change_settings(&bucket, change).await;
                 bucket = changed.map_err(|error| self.registry_error(error))?;
             }
         }
@@ -491,7 +492,7 @@ impl ClusterControl for AdminBackend {
     }
 
     async fn bucket_values(&self, name: &str) -> Option<quorate_registry::settings::StorageAmount> {
-        Some(self.node.catalog.value_usage_of(&self.node.directory.bucket(name)?).await)
+        Some(self.node.catalog.value_usage_of(&self.node.registry().bucket(name)?).await)
     }
 
     async fn encryption(
@@ -538,7 +539,7 @@ impl ClusterControl for AdminBackend {
 
     fn identity_registry(&self) -> Result<(Registry, UnixMillis), AdminError> {
         self.node.check_secret()?;
-        Ok((self.node.directory.clone(), self.node.seams.clock.wall()))
+        Ok((self.node.registry().clone(), self.node.environment().clock.wall()))
     }
 
     async fn import_iam(&self, request: IamImportRequest) -> Result<IamImportReport, AdminError> {
@@ -555,14 +556,14 @@ impl ClusterControl for AdminBackend {
                 return Err(AdminError::new(ErrorKind::Invalid, message));
             }
         };
-        let created = self.node.directory.create_credential(&request.name, given).await;
+        let created = self.node.registry().create_credential(&request.name, given).await;
         created
             .map(|credential| with_secret(&credential))
             .map_err(|error| self.registry_error(error))
     }
 
     async fn rotate_key(&self, access_key_id: &str) -> Result<KeyCreated, AdminError> {
-        let rotated = self.node.directory.rotate_secret(&*self.credential(access_key_id)?).await;
+        let rotated = self.node.registry().rotate_secret(&*self.credential(access_key_id)?).await;
         rotated
             .map(|credential| with_secret(&credential))
             .map_err(|error| self.registry_error(error))
@@ -571,7 +572,7 @@ impl ClusterControl for AdminBackend {
     async fn keys(&self) -> Result<Vec<KeyInfo>, AdminError> {
         self.node.check_secret()?;
         let (credentials, owner_resources) =
-            (self.node.directory.credentials(), self.owner_resources());
+            (self.node.registry().credentials(), self.owner_resources());
         Ok(credentials.iter().map(|credential| owner_resources.key_info(credential)).collect())
     }
 
@@ -586,16 +587,16 @@ impl ClusterControl for AdminBackend {
         request: SetKeyRequest,
     ) -> Result<KeyInfo, AdminError> {
         let credential = self.credential(access_key_id)?;
-        let current = self.node.directory.quota_of(&credential.owner).unwrap_or_default().1;
+        let current = self.node.registry().quota_of(&credential.owner).unwrap_or_default().1;
         let quota = updated_quota(current, request.max_bytes, request.max_objects);
-        let changed = self.node.directory.set_quota(access_key_id, quota).await;
+        let changed = self.node.registry().set_quota(access_key_id, quota).await;
         changed.map_err(|error| self.registry_error(error))?;
         self.key(access_key_id).await
     }
 
     async fn delete_key(&self, access_key_id: &str) -> Result<(), AdminError> {
         self.node
-            .directory
+            .registry()
             .delete_credential(access_key_id)
             .await
             .map_err(|error| self.registry_error(error))

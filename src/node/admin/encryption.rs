@@ -62,7 +62,7 @@ impl AdminBackend {
     fn usage_report(&self, census: KeyCensus) -> KeyUsageReport {
         let mut in_use = Vec::with_capacity(census.dependents.len());
         for ((key, id), dependents) in census.dependents {
-            let bucket = self.node.directory.bucket_by_id(id);
+            let bucket = self.node.registry().bucket_by_id(id);
             let bucket = bucket.map_or_else(|| id.to_string(), |bucket| bucket.name.to_string());
             in_use.push(KeyUsage { key, bucket, dependents });
         }
@@ -88,7 +88,7 @@ impl AdminBackend {
         let error =
             match self.node.catalog.key_rotation().retire(name, generation, when_in_use).await {
                 Ok(lost) => {
-                    let encryption = report(&self.node.directory);
+                    let encryption = report(self.node.registry());
                     return Ok(RetireReport { encryption, lost: self.usage_report(lost) });
                 }
                 Err(error) => error,
@@ -114,7 +114,7 @@ impl AdminBackend {
         &self,
         change: Option<EncryptionChange>,
     ) -> Result<EncryptionReport, AdminError> {
-        let registry = &self.node.directory;
+        let registry = self.node.registry();
         let name = match &change {
             Some(
                 EncryptionChange::Create { name }

@@ -25,7 +25,7 @@ impl Node {
             let peer = peers.iter().find(|peer| peer.node == node);
             peer.map_or(Liveness::Down, |peer| peer.liveness)
         };
-        let now = self.seams.clock.wall().0;
+        let now = self.environment().clock.wall().0;
         // Include members that gossip no longer lists, so that the report shows their hints as
         // unknown.
         let layout = self.membership.holder().current();
@@ -36,7 +36,7 @@ impl Node {
         let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up);
         nodes.extend(up.map(|peer| peer.node));
         let responses = join_all(nodes.into_iter().map(|node| async move {
-            let clock = &*self.seams.clock;
+            let clock = &*self.environment().clock;
             let request = self.coordinator.kept_by(node);
             let responses = timeout_at(clock, deadline_in(clock, RESPONSE_TIMEOUT), request).await;
             (node, responses.flatten())

@@ -48,7 +48,7 @@ impl AdminBackend {
     }
 
     fn check_layout_matches(&self, layout: &Layout, expected: usize) -> Result<(), AdminError> {
-        match layout.member(self.node.coordinator.site().node) {
+        match layout.member(self.node.coordinator.context().node) {
             Some(_) => check_layout_matches(layout, expected),
             None => Err(self.not_a_member_error()),
         }

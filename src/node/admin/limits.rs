@@ -25,11 +25,11 @@ pub(super) fn updated_quota(
 #[async_trait]
 impl RateLimitControl for AdminBackend {
     fn account_limits(&self, owner_id: &str) -> RateLimits {
-        self.node.directory.rate_limits_of(&OwnerId(owner_id.to_owned()))
+        self.node.registry().rate_limits_of(&OwnerId(owner_id.to_owned()))
     }
 
     fn bucket_limits(&self, name: &str) -> RateLimits {
-        let bucket = self.node.directory.bucket(name);
+        let bucket = self.node.registry().bucket(name);
         bucket.map(|bucket| bucket.settings.rate_limits).unwrap_or_default()
     }
 
@@ -39,7 +39,7 @@ impl RateLimitControl for AdminBackend {
         change: RateLimitsChange,
     ) -> Result<(), AdminError> {
         let owner = OwnerId(owner_id.to_owned());
-        let changed = self.node.directory.change_rate_limits(&owner, change).await;
+        let changed = self.node.registry().change_rate_limits(&owner, change).await;
         changed.map_err(|error| self.registry_error(error))
     }
 
@@ -49,7 +49,7 @@ impl RateLimitControl for AdminBackend {
         change: RateLimitsChange,
     ) -> Result<BucketInfo, AdminError> {
         let (bucket, change) = (self.bucket_record(name)?, SettingsChange::RateLimits(change));
-        let changed = self.node.directory.change_settings(&bucket, change).await;
+        let changed = self.node.registry().change_settings(&bucket, change).await;
         changed.map(|bucket| self.bucket_info(&bucket)).map_err(|error| self.registry_error(error))
     }
 }

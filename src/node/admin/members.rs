@@ -27,7 +27,7 @@ impl AdminBackend {
                  nodes, or start all of them with cluster.expect set"
                     .to_owned(),
             ),
-            Some(layout) if layout.member(self.node.coordinator.site().node).is_none() => {
+            Some(layout) if layout.member(self.node.coordinator.context().node).is_none() => {
                 let reason = "this node is no longer a member of the cluster and can be shut down";
                 Some(reason.to_owned())
             }

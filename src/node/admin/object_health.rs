@@ -52,7 +52,7 @@ impl AdminBackend {
         let cursor = cursor.map_err(|error| self.admin_error(ErrorKind::Invalid, &error))?;
         let buckets: Vec<Arc<BucketRecord>> = match &query.bucket {
             Some(name) => vec![self.bucket_record(name)?],
-            None => self.node.directory.buckets(),
+            None => self.node.registry().buckets(),
         };
         let query =
             ListQuery { buckets, at_least: query.state, cursor: cursor.unwrap_or_default() };

@@ -17,7 +17,7 @@ impl Node {
         let inventory = self.repair.inventory(OperatorCommand::Tell).await.unwrap_or_default();
         let verification_times: BTreeMap<_, _> =
             inventory.partitions.iter().map(|it| (it.partition, it.fully_proven_at)).collect();
-        let now = self.seams.clock.wall().0;
+        let now = self.environment().clock.wall().0;
         let mut nodes: Vec<NodeId> = Vec::new();
         let mut indexes: BTreeMap<NodeId, usize> = BTreeMap::new();
         let mut index_of = |node: &NodeId| {
@@ -40,7 +40,7 @@ impl Node {
         let partitions = layout.ring_partitions().map(&mut placement).collect();
         let mut ranges = Vec::new();
         for shard in &layout.splits().shards {
-            let bucket = bucket_of(&shard.routing).and_then(|id| self.directory.bucket_by_id(id));
+            let bucket = bucket_of(&shard.routing).and_then(|id| self.registry().bucket_by_id(id));
             ranges.extend(shard.ranges.iter().map(|range| RangeInfo {
                 partition: range.partition.as_u32(),
                 bucket: bucket.as_ref().map(|bucket| bucket.name.to_string()),

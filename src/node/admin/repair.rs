@@ -21,7 +21,7 @@ const UNVERIFIED_LISTED_MAX: usize = 100;
 impl Node {
     pub(super) fn redundancy(&self, inventory: &Inventory) -> Redundancy {
         let max_age = self.repair.settings().fresh();
-        let summary = inventory.summary(self.seams.clock.wall().0, max_age);
+        let summary = inventory.summary(self.environment().clock.wall().0, max_age);
         Redundancy {
             partitions: summary.partitions,
             proven: summary.proven,
@@ -48,7 +48,7 @@ impl Node {
                 error => AdminError::new(ErrorKind::Unavailable, error.to_string()),
             })?;
         self.check_objects(&mut inventory).await;
-        let now = self.seams.clock.wall().0;
+        let now = self.environment().clock.wall().0;
         let names = self.names();
         let name = |node: NodeId| name_of(&names, node);
         let layout = self.membership.holder().current();
@@ -85,7 +85,7 @@ impl Node {
         Ok(match request.action {
             RepairAction::Start => {
                 let partition = request.partition.map(Partition::from);
-                OperatorCommand::Start { partition, since: self.coordinator.site().now() }
+                OperatorCommand::Start { partition, since: self.coordinator.context().now() }
             }
             RepairAction::Pause => OperatorCommand::Pause,
             RepairAction::Resume => OperatorCommand::Resume,

@@ -127,7 +127,7 @@ impl AdminBackend {
         let members = members.filter(|node| !layout.course().lost.contains(node));
         let queries = members.map(|node| async move {
             let name = name_of(names, node);
-            match self.node.directory.secret_state_of(node).await {
+            match self.node.registry().secret_state_of(node).await {
                 Ok(state) => NodeSecret { name, state: Some(state), error: None },
                 Err(error) => {
                     let error = Some(error.to_string());
@@ -138,7 +138,7 @@ impl AdminBackend {
         let mut nodes = join_all(queries.collect::<Vec<_>>()).await;
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
         let root = self.secrets.previous_root.as_ref().map(|root| root.access_key_id.clone());
-        let root = root.filter(|id| self.node.directory.credential(id).is_some());
+        let root = root.filter(|id| self.node.registry().credential(id).is_some());
         let is_stored = self.with_stored_secrets(|secrets| match &secrets.previous {
             Some(previous) => GeneratedSettings::stores(&secrets.data_dir, previous),
             None => Ok(false),
@@ -159,7 +159,7 @@ impl AdminBackend {
         }
         let rewrapped = self
             .node
-            .directory
+            .registry()
             .rewrap_secrets()
             .await
             .map_err(|error| self.registry_error(error))?;
@@ -181,7 +181,7 @@ impl AdminBackend {
                 &report,
             ));
         }
-        let entropy = Arc::clone(&self.node.seams.entropy);
+        let entropy = Arc::clone(&self.node.environment().entropy);
         let generate = move |it: &Secrets| {
             GeneratedSettings::replace_secret(&it.data_dir, &it.current, &*entropy)
         };
@@ -220,7 +220,7 @@ impl AdminBackend {
         work: impl FnOnce(&Secrets) -> Result<T, GeneratedSettingsError> + Send + 'static,
     ) -> Result<T, AdminError> {
         let secrets = self.secrets.clone();
-        match blocking(&self.node.seams.tasks, move || work(&secrets)).await {
+        match blocking(&self.node.environment().tasks, move || work(&secrets)).await {
             Some(Ok(value)) => Ok(value),
             Some(Err(
                 error @ (GeneratedSettingsError::File { .. }

@@ -91,7 +91,7 @@ fn mark_starting_as_down(mut peers: Vec<PeerState>, local_node: NodeId) -> Vec<P
 impl Node {
     /// Returns all nodes that gossip lists. Nodes that are still starting are marked as down.
     pub(crate) fn peers(&self) -> Vec<PeerState> {
-        mark_starting_as_down(self.membership.gossip().peers(), self.coordinator.site().node)
+        mark_starting_as_down(self.membership.gossip().peers(), self.coordinator.context().node)
     }
 
     /// Returns the name of a peer. A starting node has not published its name yet, so its name is
@@ -123,7 +123,7 @@ impl Node {
             None => findings.insert(0, no_layout_finding(&self.settings.name, &peers)),
             Some(availability) => findings.extend(availability.findings(&without_quorum)),
         }
-        let local_node = self.coordinator.site().node;
+        let local_node = self.coordinator.context().node;
         findings.extend(layout.as_deref().and_then(|layout| removed_finding(layout, local_node)));
         let members = layout.as_deref().map(|layout| self.topology.healing_report(layout).members);
         let members = members.unwrap_or_default();
@@ -198,14 +198,15 @@ impl Node {
     /// Returns the status of a node that gossip lists. For a member, the zone and capacity in the
     /// layout override the values that the node publishes.
     fn node_status(&self, peer: &PeerState, member: Option<&Member>) -> NodeStatus {
-        let (now, monotonic_now) = (self.seams.clock.wall().0, self.seams.clock.monotonic());
+        let (now, monotonic_now) =
+            (self.environment().clock.wall().0, self.environment().clock.monotonic());
         let published_zone = || Zone::new(fact(peer, facts::ZONE).unwrap_or("?"));
         let published_capacity = || {
             let gib = number(peer, facts::CAPACITY).and_then(|gib| u32::try_from(gib).ok());
             Capacity(gib.unwrap_or(0))
         };
         let capacity = member.map_or_else(published_capacity, |member| member.capacity);
-        let is_own = peer.node == self.coordinator.site().node;
+        let is_own = peer.node == self.coordinator.context().node;
         NodeStatus {
             name: self.name_of(peer),
             node_id: peer.node,

@@ -133,7 +133,7 @@ impl ClusterView<'_> {
 impl Node {
     /// Reports the redundancy of a bucket, or `None` if the bucket or the layout does not exist.
     pub(super) fn bucket_redundancy(&self, name: &str) -> Option<BucketRedundancy> {
-        let (bucket, layout) = (self.directory.bucket(name)?, self.membership.holder().current()?);
+        let (bucket, layout) = (self.registry().bucket(name)?, self.membership.holder().current()?);
         let (peers, members) = (self.peers(), layout.members().iter().map(|member| member.node));
         let down = members.filter(|node| ability(&peers, *node) == NodeAbility::Down).collect();
         let view =

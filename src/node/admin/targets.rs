@@ -19,7 +19,7 @@ const LISTED_USES_MAX: usize = 20;
 
 impl AdminBackend {
     async fn backlog_report(&self) -> Result<BacklogReport, AdminError> {
-        if !self.node.directory.has_subscriptions() {
+        if !self.node.registry().has_subscriptions() {
             return Ok(BacklogReport::default());
         }
         self.node.catalog.backlogs(None).await.map_err(|error| self.catalog_error(error))
@@ -32,7 +32,7 @@ impl AdminBackend {
         buckets: &[Arc<BucketRecord>],
         report: &BacklogReport,
     ) -> Vec<TargetUse> {
-        let (now, mut uses) = (self.node.seams.clock.wall(), Vec::new());
+        let (now, mut uses) = (self.node.environment().clock.wall(), Vec::new());
         for bucket in buckets {
             let subscriptions = bucket.settings.subscriptions.iter();
             for own in subscriptions.filter(|it| it.target == name && it.purpose() != Purpose::Site)
@@ -65,7 +65,7 @@ impl AdminBackend {
             }
             Ok(())
         };
-        match Box::pin(self.node.directory.change_settings_fenced(bucket, edit)).await {
+        match Box::pin(self.node.registry().change_settings_fenced(bucket, edit)).await {
             Ok(_) | Err(RegistryError::NoSuchBucket) => Ok(()),
             Err(error) => Err(self.registry_error(error)),
         }
@@ -97,7 +97,7 @@ impl TargetControl for AdminBackend {
         &self,
         targets: &[Arc<Target>],
     ) -> Result<Vec<TargetInfo>, AdminError> {
-        let (report, mut buckets) = (self.backlog_report().await?, self.node.directory.buckets());
+        let (report, mut buckets) = (self.backlog_report().await?, self.node.registry().buckets());
         buckets.retain(|bucket| !bucket.settings.subscriptions.is_empty());
         let peers = self.node.coordinator.peers();
         let silent: Vec<String> = report.unresponsive.iter().map(|it| peers.name_of(*it)).collect();
@@ -110,9 +110,9 @@ impl TargetControl for AdminBackend {
     async fn test_target(&self, target: &Arc<Target>) -> Result<TargetTest, AdminError> {
         let not_started = || AdminError::new(ErrorKind::Unavailable, "the node is still starting");
         let notifier = self.node.notifier.get().ok_or_else(not_started)?;
-        let started = self.node.seams.clock.monotonic();
+        let started = self.node.environment().clock.monotonic();
         let error = notifier.test(target).await.err();
-        let duration = self.node.seams.clock.monotonic().since(started);
+        let duration = self.node.environment().clock.monotonic().since(started);
         Ok(TargetTest {
             name: target.name.clone(),
             node: self.node.settings.name.clone(),
@@ -123,7 +123,7 @@ impl TargetControl for AdminBackend {
     }
 
     async fn remove_target(&self, name: &str, query: DeleteQuery) -> Result<(), AdminError> {
-        let buckets = self.node.directory.buckets_using_target(name);
+        let buckets = self.node.registry().buckets_using_target(name);
         let uses = self.uses_of(name, &buckets, &self.backlog_report().await?);
         // Without its origin, an importing bucket would report objects as missing.
         if let Some(TargetUse { bucket, .. }) = uses.iter().find(|it| it.purpose == Purpose::Import)
@@ -140,7 +140,7 @@ impl TargetControl for AdminBackend {
         for bucket in &buckets {
             self.unsubscribe(bucket, name).await?;
         }
-        let removed = Box::pin(self.node.directory.remove_target(name)).await;
+        let removed = Box::pin(self.node.registry().remove_target(name)).await;
         removed.map_err(|error| self.target_error(error))
     }
 

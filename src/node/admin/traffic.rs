@@ -182,7 +182,7 @@ impl Sampler {
         let node = self.node.upgrade()?;
         let now = TrafficCounts::now();
         let own = now.combined(std::mem::replace(&mut self.before, now), u64::saturating_sub);
-        let (gossip, me) = (node.membership.gossip(), node.coordinator.site().node);
+        let (gossip, me) = (node.membership.gossip(), node.coordinator.context().node);
         gossip.publish(TRAFFIC_GOSSIP_KEY, own.to_gossip_value());
         let peers = gossip.peers();
         let others = peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up);
@@ -194,7 +194,7 @@ impl Sampler {
         if samples.len() >= SAMPLES_MAX {
             samples.pop_front();
         }
-        samples.push_back(all.sample(node.seams.clock.wall()));
+        samples.push_back(all.sample(node.environment().clock.wall()));
         Some(NextStep::after(SAMPLE_INTERVAL))
     }
 }

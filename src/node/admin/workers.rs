@@ -41,7 +41,7 @@ fn worker_info(state: WorkerState, now: Monotonic) -> WorkerInfo {
 impl Node {
     /// Lists this node's background workers and their last results.
     pub(super) fn workers_report(&self) -> WorkersReport {
-        let now = self.seams.clock.monotonic();
+        let now = self.environment().clock.monotonic();
         let workers = self.workers.states().into_iter().map(|state| worker_info(state, now));
         WorkersReport { node: self.settings.name.clone(), workers: workers.collect() }
     }

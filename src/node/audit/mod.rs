@@ -44,9 +44,9 @@ impl RequestLogs {
     /// Returns an error if the file cannot be written, or if the webhook's certificates cannot be
     /// loaded. A webhook that is down does not prevent the start.
     pub(super) async fn start(config: &Config, node: &Arc<Node>) -> anyhow::Result<Self> {
-        let (audit, clock) = (&config.audit, Arc::clone(&node.seams.clock));
+        let (audit, clock) = (&config.audit, Arc::clone(&node.environment().clock));
         let mut sinks: Vec<(&'static str, Box<dyn Sink>)> = Vec::new();
-        if let Some(file) = FileSink::open(audit, &node.seams.tasks).await? {
+        if let Some(file) = FileSink::open(audit, &node.environment().tasks).await? {
             sinks.push(("audit file", Box::new(file)));
         }
         if let Some(webhook) = WebhookSink::new(audit, Arc::clone(&clock))? {
@@ -68,7 +68,7 @@ impl RequestLogs {
                 region: config.s3.region.clone(),
                 interval: audit.access_log_interval,
                 clock: Arc::clone(&clock),
-                entropy: Arc::clone(&node.seams.entropy),
+                entropy: Arc::clone(&node.environment().entropy),
             },
         );
         node.workers.start([access_log.worker()]);

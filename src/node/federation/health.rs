@@ -67,7 +67,7 @@ impl Watcher {
             self.gossip.publish(self.provider.name(), message.clone());
             self.published = message;
         }
-        NextStep::after(STEP_INTERVAL).telling(&result)
+        NextStep::after(STEP_INTERVAL).with_error_of(&result)
     }
 }
 

@@ -26,13 +26,13 @@ use super::health::{Provider, watcher};
 /// Returns an error if the trusted certificates of a provider cannot be loaded.
 pub(crate) fn start(config: &Config, node: &Node) -> anyhow::Result<Arc<Federation>> {
     let clock: Arc<dyn Clock> = Arc::new(AgreedClock {
-        own: Arc::clone(&node.seams.clock),
-        peers: Arc::clone(&node.coordinator.site().clocks),
+        own: Arc::clone(&node.environment().clock),
+        peers: Arc::clone(&node.coordinator.context().clocks),
     });
     let (mut issuers, mut console) = (Vec::new(), None);
     for entry in &config.oidc.issuers {
         let trust = HttpFetcher::trust(entry, config.oidc.console_issuer.as_ref());
-        let fetcher = HttpFetcher::new(entry, &trust, &node.seams).with_context(|| {
+        let fetcher = HttpFetcher::new(entry, &trust, node.environment()).with_context(|| {
             format!("cannot set up TLS for {}: check its ca_file in oidc.issuers", entry.url)
         })?;
         let serves_console = config.oidc.console_issuer.as_ref() == Some(&entry.url);

@@ -116,7 +116,7 @@ impl VaultClient {
             (None, true) => Trust::System,
             (None, false) => Trust::Nobody,
         };
-        let (clock, tasks) = (&node.seams.clock, Arc::clone(&node.seams.tasks));
+        let (clock, tasks) = (&node.environment().clock, Arc::clone(&node.environment().tasks));
         Ok(Some(Arc::new(Self {
             client: Client::new(Authorization::Nobody, &trust, Arc::clone(clock), TIMEOUT)?,
             endpoint,
@@ -242,7 +242,7 @@ impl VaultClient {
         }
         let interval = if self.health.has_fault() { RETRY_INTERVAL } else { CHECK_INTERVAL };
         let pause = lease.as_ref().map_or(interval, |lease| lease.next_check(interval));
-        NextStep::called(&self.health.fault_began).within(pause).telling(&lease)
+        NextStep::called(&self.health.fault_began).within(pause).with_error_of(&lease)
     }
 
     /// Returns the worker that reloads and renews the token and keeps the health finding current.

@@ -177,7 +177,7 @@ impl Registry {
         access_key_id: &str,
         token: Option<&str>,
     ) -> Result<Arc<Principal>, PrincipalError> {
-        let now = self.coordinator.site().clock.wall();
+        let now = self.coordinator.context().clock.wall();
         self.cache.principal(access_key_id, token, now).map(Arc::new)
     }
 }

@@ -315,7 +315,7 @@ impl Registry {
         request: SessionRequest<'_>,
     ) -> Result<SessionCredentials, IamError> {
         self.require_identity_support("temporary credentials")?;
-        let context = self.coordinator.site();
+        let context = self.coordinator.context();
         let now = context.clock.wall();
         let session = request.into_session(now, &*context.entropy)?;
         let token = match self.cache.sites().session_cipher() {

@@ -165,7 +165,7 @@ impl Registry {
         mut change: impl FnMut(&mut AccountEdit<'_>) -> Result<T, IamError> + Send,
     ) -> Result<T, IamError> {
         self.require_identity_support("users, groups and roles")?;
-        let (id, context) = (row_id(owner), self.coordinator.site());
+        let (id, context) = (row_id(owner), self.coordinator.context());
         let _row_lock = self.lock_row(TableId::Credentials, &id).await;
         for attempt in 1..=ATTEMPTS_MAX {
             let existing = self.cache.credential_row(&id);
@@ -198,7 +198,7 @@ impl Registry {
             self.credential(id).is_some()
                 || self.cache.accounts_with_key(id).iter().any(|(root, _)| root.owner != *owner)
         };
-        let context = self.coordinator.site();
+        let context = self.coordinator.context();
         let (now, entropy) = (context.clock.wall(), &*context.entropy);
         let mut edit = AccountEdit {
             account,

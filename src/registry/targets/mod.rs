@@ -351,7 +351,7 @@ impl Registry {
     /// the metadata voters have no quorum or a member must be upgraded first.
     pub async fn add_target(&self, target: Target) -> Result<Target, TargetError> {
         target.validate()?;
-        let now = self.coordinator.site().clock.wall();
+        let now = self.coordinator.context().clock.wall();
         let add = |stored: &mut Option<Target>| {
             let created = stored.as_ref().map_or(now, |stored| stored.created);
             let target = Target { created, ..target.clone() };

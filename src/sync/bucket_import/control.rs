@@ -222,7 +222,7 @@ impl Importer {
 
     fn new_generation(&self) -> u64 {
         // The document is JSON, whose readers may not represent larger integers.
-        self.catalog.coordinator().site().entropy.next_u64() >> 12
+        self.catalog.coordinator().context().entropy.next_u64() >> 12
     }
 
     fn current_status(&self, bucket: &BucketRecord) -> Result<ImportStatus, ImportError> {

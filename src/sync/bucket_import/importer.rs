@@ -71,11 +71,11 @@ impl Importer {
     }
 
     pub(super) fn registry(&self) -> &Registry {
-        self.catalog.directory()
+        self.catalog.registry()
     }
 
     pub(super) fn clock(&self) -> &Arc<dyn Clock> {
-        &self.catalog.coordinator().site().clock
+        &self.catalog.coordinator().context().clock
     }
 
     /// Returns the target with this name.
@@ -166,7 +166,7 @@ impl Importer {
             metrics::COPIES.with_label_values(&[label]).inc();
             drop(sender.send(result));
         };
-        let tasks = &self.catalog.coordinator().site().tasks;
+        let tasks = &self.catalog.coordinator().context().tasks;
         match is_bulk(size) {
             true => tasks.spawn_bulk("import copy", task.boxed()).detach(),
             false => tasks.spawn("import copy", task.boxed()).detach(),

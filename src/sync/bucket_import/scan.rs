@@ -70,7 +70,7 @@ impl Importer {
     /// Returns whether this node is the first live member in an order that depends on `bucket`.
     fn is_responsible(&self, bucket: BucketId) -> bool {
         let coordinator = self.catalog.coordinator();
-        let (Ok(layout), local) = (coordinator.layout(), coordinator.site().node) else {
+        let (Ok(layout), local) = (coordinator.layout(), coordinator.context().node) else {
             return false;
         };
         let is_up =
@@ -107,7 +107,7 @@ impl Scheduler {
         }
         drop(previous);
         let removed = Box::pin(remove_obsolete_progress(&importer)).await;
-        Some(NextStep::after(ASSIGNMENT_INTERVAL).telling(&removed))
+        Some(NextStep::after(ASSIGNMENT_INTERVAL).with_error_of(&removed))
     }
 
     fn spawn(
@@ -127,7 +127,7 @@ impl Scheduler {
             paced_until: Mutex::new(now),
             pass_delay: PASS_DELAY_MIN,
         };
-        importer.catalog.coordinator().site().tasks.spawn("import scan", scan.run().boxed())
+        importer.catalog.coordinator().context().tasks.spawn("import scan", scan.run().boxed())
     }
 }
 

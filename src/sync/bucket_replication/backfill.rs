@@ -161,13 +161,13 @@ pub fn backfill_worker(catalog: Catalog) -> Worker {
 impl Backfill {
     /// Advances each scan by one page.
     async fn step(&mut self) -> NextStep {
-        let registry = self.catalog.directory().clone();
+        let registry = self.catalog.registry().clone();
         let checkpoints = registry.document_names(DOCUMENT_PREFIX);
         if (!registry.has_subscriptions() && checkpoints.is_empty()) || !self.is_responsible() {
             self.scans.clear();
             return NextStep::after(IDLE_INTERVAL);
         }
-        let clock = Arc::clone(&self.catalog.coordinator().site().clock);
+        let clock = Arc::clone(&self.catalog.coordinator().context().clock);
         let (started, mut needed) = (clock.monotonic(), BTreeSet::new());
         let (mut result, mut has_advanced) = (Ok(()), false);
         for bucket in registry.buckets() {
@@ -198,13 +198,13 @@ impl Backfill {
         }
         // The scans use at most half of the time, which leaves capacity for clients.
         let busy = clock.monotonic().since(started).min(CHECKPOINT_INTERVAL);
-        NextStep::after(if has_advanced { busy } else { IDLE_INTERVAL }).telling(&result)
+        NextStep::after(if has_advanced { busy } else { IDLE_INTERVAL }).with_error_of(&result)
     }
 
     /// Returns whether this node is the first member that appears to be up.
     fn is_responsible(&self) -> bool {
         let coordinator = self.catalog.coordinator();
-        let me = coordinator.site().node;
+        let me = coordinator.context().node;
         coordinator.layout().is_ok_and(|layout| {
             let mut nodes = layout.members().iter().map(|member| member.node);
             nodes.find(|node| *node == me || coordinator.peers().liveness(*node) == Liveness::Up)
@@ -226,9 +226,9 @@ impl Backfill {
         bucket: &BucketRecord,
         subscription: &Subscription,
     ) -> Result<(), BackfillError> {
-        let (name, registry) = (document_name(bucket, subscription), self.catalog.directory());
+        let (name, registry) = (document_name(bucket, subscription), self.catalog.registry());
         let (requested, clock) =
-            (subscription.covers_since, &self.catalog.coordinator().site().clock);
+            (subscription.covers_since, &self.catalog.coordinator().context().clock);
         let running = self.scans.remove(&name);
         let mut scan = match running.filter(|scan| scan.progress.requested_unix_ms == requested.0) {
             Some(scan) => scan,

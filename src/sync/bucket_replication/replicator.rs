@@ -70,7 +70,7 @@ impl Replicator {
         subscription: &Subscription,
     ) -> Result<(Arc<Destination>, ReplicationMode), String> {
         let destination = self.destination(bucket, &subscription.target)?;
-        let now = self.catalog.coordinator().site().clock.monotonic();
+        let now = self.catalog.coordinator().context().clock.monotonic();
         let support = *destination.support.lock();
         if matches!(support, Support::PlainUntil(time) if now < time) {
             return Ok((destination, ReplicationMode::Plain));
@@ -94,7 +94,7 @@ impl Replicator {
     }
 
     fn destination(&self, bucket: &BucketRecord, name: &str) -> Result<Arc<Destination>, String> {
-        let registry = self.catalog.directory();
+        let registry = self.catalog.registry();
         let target = registry.target(name).ok_or_else(|| {
             format!("the target '{name}' does not exist; add it again with 'quorate target add'")
         })?;
@@ -115,7 +115,7 @@ impl Replicator {
         };
         let outbound = self.connector.outbound(target.ca_pem.as_deref());
         let outbound = outbound.map_err(|error| error.to_string())?;
-        let clock = Arc::clone(&self.catalog.coordinator().site().clock);
+        let clock = Arc::clone(&self.catalog.coordinator().context().clock);
         let client = S3Client::new(outbound, clock, endpoint, &remote.bucket, credentials);
         let (peer, support) = (ExactPeer::over_s3(client.clone()), Mutex::new(Support::Unknown));
         let destination = Arc::new(Destination { target, client, peer, support });

@@ -46,8 +46,8 @@ impl Replicator {
     pub async fn status(&self, bucket: Option<&str>) -> Result<ReplicationReport, ReplicatorError> {
         let bucket = bucket.map(|name| self.bucket(name)).transpose()?;
         let backlogs = self.catalog.backlogs(bucket.as_ref().map(|it| it.id)).boxed().await?;
-        let buckets = bucket.map_or_else(|| self.catalog.directory().buckets(), |it| vec![it]);
-        let deadline = deadline_in(&*self.catalog.coordinator().site().clock, PROBE_TIMEOUT);
+        let buckets = bucket.map_or_else(|| self.catalog.registry().buckets(), |it| vec![it]);
+        let deadline = deadline_in(&*self.catalog.coordinator().context().clock, PROBE_TIMEOUT);
         let mut all = Vec::new();
         for bucket in &buckets {
             let subscriptions = bucket.settings.subscriptions.of(Purpose::Replication);
@@ -74,14 +74,14 @@ impl Replicator {
         backlogs: &BacklogReport,
         deadline: Monotonic,
     ) -> ReplicationState {
-        let clock = &*self.catalog.coordinator().site().clock;
+        let clock = &*self.catalog.coordinator().context().clock;
         let connected = timeout_at(clock, deadline, self.connect(bucket, subscription)).await;
         let (mode, probe_error) = match connected {
             Some(Ok((_, mode))) => (Some(mode), None),
             Some(Err(error)) => (None, Some(error)),
             None => (None, None),
         };
-        let backfill = BackfillProgress::of(self.catalog.directory(), bucket, subscription);
+        let backfill = BackfillProgress::of(self.catalog.registry(), bucket, subscription);
         // The census is up to a second old, so only the outbox index can confirm an empty backlog.
         let is_drained = self.catalog.is_drained(bucket, subscription.id).boxed().await;
         let is_drained = is_drained.unwrap_or(false);
@@ -114,12 +114,12 @@ impl Replicator {
     ) -> Result<ReplicationReport, ReplicatorError> {
         let (record, subscriptions) = self.subscriptions(bucket, request.target.as_deref())?;
         let ids: Vec<_> = subscriptions.iter().map(|subscription| subscription.id).collect();
-        self.catalog.directory().request_resync(&record, &ids).boxed().await?;
+        self.catalog.registry().request_resync(&record, &ids).boxed().await?;
         self.status(Some(bucket)).await
     }
 
     pub(super) fn bucket(&self, name: &str) -> Result<Arc<BucketRecord>, ReplicatorError> {
-        let bucket = self.catalog.directory().bucket(name);
+        let bucket = self.catalog.registry().bucket(name);
         bucket.ok_or_else(|| ReplicatorError::NotFound(format!("bucket '{name}' does not exist")))
     }
 

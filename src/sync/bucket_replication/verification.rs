@@ -54,7 +54,8 @@ impl Replicator {
         request: VerifyReplicasRequest,
     ) -> Result<ReplicaVerification, ReplicatorError> {
         let (bucket, subscriptions) = self.subscriptions(name, request.target.as_deref())?;
-        let (context, mut jobs) = (self.catalog.coordinator().site(), self.verifications.0.lock());
+        let (context, mut jobs) =
+            (self.catalog.coordinator().context(), self.verifications.0.lock());
         let is_running = |job: &Job| job.report.lock().running;
         match jobs.get(&bucket.id).filter(|job| is_running(job)) {
             Some(job) if job.request == request => return Ok(job.report.lock().clone()),

@@ -74,9 +74,9 @@ impl Notifier {
         http: Arc<dyn Connector>,
         brokers: Arc<dyn BrokerConnector>,
     ) -> Self {
-        let context = catalog.coordinator().site();
+        let context = catalog.coordinator().context();
         let state = NotifierState {
-            registry: catalog.directory().clone(),
+            registry: catalog.registry().clone(),
             region: region.to_owned(),
             entropy: Arc::clone(&context.entropy),
             tasks: Arc::clone(&context.tasks),

@@ -82,17 +82,17 @@ impl Sites {
     /// Returns the registry of this site.
     #[must_use]
     pub fn registry(&self) -> &Registry {
-        self.state.catalog.directory()
+        self.state.catalog.registry()
     }
 
     /// Returns this node's clock.
     #[must_use]
     pub fn clock(&self) -> &dyn Clock {
-        &*self.state.catalog.coordinator().site().clock
+        &*self.state.catalog.coordinator().context().clock
     }
 
     pub(super) fn entropy(&self) -> &dyn Entropy {
-        &*self.state.catalog.coordinator().site().entropy
+        &*self.state.catalog.coordinator().context().entropy
     }
 
     pub(super) fn cluster_id(&self) -> Result<String, SiteError> {
@@ -175,7 +175,7 @@ impl Sites {
         })?;
         let work = handler(self.clone(), sender, request);
         let (done, result) = tokio::sync::oneshot::channel();
-        let tasks = &self.catalog().coordinator().site().tasks;
+        let tasks = &self.catalog().coordinator().context().tasks;
         tasks.spawn("site call", work.map(|reply| drop(done.send(reply))).boxed()).detach();
         result.await.unwrap_or_else(|_| {
             let (outcome, reason) =

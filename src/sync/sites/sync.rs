@@ -136,7 +136,7 @@ impl Sites {
                 sites.publish_metrics();
                 let is_idle = is_ready && !sites.registry().is_change_coordinator();
                 let pause = if is_idle { IDLE_INTERVAL } else { INTERVAL };
-                Some(NextStep::after(pause).telling(&result))
+                Some(NextStep::after(pause).with_error_of(&result))
             }
             .boxed()
         };

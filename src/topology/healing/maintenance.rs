@@ -22,7 +22,7 @@ const AFTER_CANCELLATION: Duration = Duration::from_secs(24 * 3_600);
 impl Topology {
     fn time_after(&self, period: Duration) -> u64 {
         let millis = u64::try_from(period.as_millis()).unwrap_or(u64::MAX);
-        self.coordinator.site().time_of_day().0.saturating_add(millis)
+        self.coordinator.context().time_of_day().0.saturating_add(millis)
     }
 
     /// Puts the member with this name or ID into maintenance for `period` from now. A period of
@@ -80,7 +80,7 @@ impl Topology {
         &self,
         layout: &Layout,
     ) -> Result<(), TopologyError> {
-        let now = self.coordinator.site().time_of_day().0;
+        let now = self.coordinator.context().time_of_day().0;
         let mut periods = layout.course().healing.maintenance.clone();
         periods.retain(|node, until| *until > now && layout.member(*node).is_some());
         if periods == layout.course().healing.maintenance {

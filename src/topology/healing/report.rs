@@ -77,7 +77,7 @@ impl Topology {
     pub fn healing_report(&self, layout: &Layout) -> HealingReport {
         let (down, names) = (self.down_members(layout), self.coordinator.peers().names());
         let name = |node| quorate_base::types::name_of(&names, node);
-        let (healing, now) = (&layout.course().healing, self.coordinator.site().time_of_day().0);
+        let (healing, now) = (&layout.course().healing, self.coordinator.context().time_of_day().0);
         let state = self.healer.state.lock();
         let describe = |member: &Member| {
             let node = member.node;

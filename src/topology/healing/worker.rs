@@ -95,7 +95,8 @@ impl Topology {
         let settings = self.healer.state.lock().settings;
         let next = NextStep::called(&self.healer.wake).within(settings.tick());
         let Ok(layout) = self.coordinator.layout() else { return next };
-        let (now, down) = (self.coordinator.site().clock.monotonic(), self.down_members(&layout));
+        let (now, down) =
+            (self.coordinator.context().clock.monotonic(), self.down_members(&layout));
         self.healer.state.lock().timers.observe(now, &layout, &down);
         self.update_healing_metrics(&layout);
         let inputs = (layout.version(), down.clone());
@@ -118,7 +119,7 @@ impl Topology {
         if let Err(error) = &result {
             log::debug!(%error, "failed to commit a self-healing change; will retry");
         }
-        next.telling(&result)
+        next.with_error_of(&result)
     }
 
     /// Returns the members that are not serving. A node that never finishes starting is down.
@@ -158,7 +159,7 @@ impl Topology {
         let situation = Situation {
             layout,
             settings,
-            now: self.coordinator.site().time_of_day().0,
+            now: self.coordinator.context().time_of_day().0,
             down,
             rebuilding: self.rebuilding_nodes(),
             views,
@@ -195,7 +196,7 @@ impl Topology {
     ) -> Result<(), TopologyError> {
         let plan = self.plan_for_members(layout, decision.members(layout))?;
         let mut plan = Plan { is_automatic: true, ..plan };
-        let since = self.coordinator.site().time_of_day().0;
+        let since = self.coordinator.context().time_of_day().0;
         for member in decision.mark_out.iter().filter_map(|node| layout.target().member(*node)) {
             plan.out.insert(member.node, OutMember { capacity: member.capacity, since });
         }

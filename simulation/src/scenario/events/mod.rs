@@ -107,16 +107,20 @@ struct Client {
 
 impl Client {
     fn bucket(&self) -> Result<Arc<BucketRecord>, CatalogError> {
-        self.node.directory.bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)
+        self.node.registry().bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)
     }
 
     fn random(&self, below: usize) -> usize {
-        usize::try_from(self.node.seams.entropy.below(below as u64)).unwrap_or_default()
+        usize::try_from(self.node.environment().entropy.below(below as u64)).unwrap_or_default()
     }
 
     async fn work(self) {
         while self.state.phase.stage() != Phase::After {
-            self.node.seams.clock.sleep(Duration::from_millis(self.random(400) as u64)).await;
+            self.node
+                .environment()
+                .clock
+                .sleep(Duration::from_millis(self.random(400) as u64))
+                .await;
             if let (Phase::Faults, Ok(bucket)) = (self.state.phase.stage(), self.bucket()) {
                 Box::pin(self.write(&bucket)).await;
             }
@@ -193,7 +197,7 @@ impl Client {
         let subscription =
             |target: &str| (target.to_owned(), SubscriptionRules::Notification(vec![rule.clone()]));
         let bucket = self.bucket()?;
-        let change = self.node.directory.change_settings_fenced(&bucket, |settings| {
+        let change = self.node.registry().change_settings_fenced(&bucket, |settings| {
             settings.subscriptions.replace(Purpose::Notification, TARGETS.map(subscription).into());
             Ok(())
         });
@@ -240,7 +244,8 @@ async fn run_plan(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Resul
     });
     let shared = Arc::clone(&state);
     let started: StartCallback = Box::new(move |node, sim| {
-        let (clock, entropy) = (Arc::clone(&node.seams.clock), Arc::clone(&node.seams.entropy));
+        let (clock, entropy) =
+            (Arc::clone(&node.environment().clock), Arc::clone(&node.environment().entropy));
         node.start_dispatcher(Arc::new(Targets { state: Arc::clone(&shared), clock, entropy }));
         let client = Client { state: Arc::clone(&shared), node: Arc::clone(node) };
         sim.tasks.spawn("client", Box::pin(client.work())).detach();
@@ -261,7 +266,7 @@ async fn run_phases(
     phases::bootstrap(cluster, plan, BUCKET).await?;
     if seed.of("versioned").happens(500) {
         eventually(cluster, state, async |client| {
-            let (bucket, registry) = (client.bucket()?, &client.node.directory);
+            let (bucket, registry) = (client.bucket()?, client.node.registry());
             Ok(registry.set_versioning(&bucket, Versioning::Enabled).await.map(drop)?)
         })
         .await?;

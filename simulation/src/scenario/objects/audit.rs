@@ -44,8 +44,8 @@ async fn clients(
 }
 
 fn client(state: &Arc<State>, gateway: NodeId, node: Arc<Node>) -> Client {
-    let clock: Arc<dyn Clock> = Arc::clone(&node.seams.clock);
-    let entropy: Arc<dyn Entropy> = node.seams.entropy.fork("audit");
+    let clock: Arc<dyn Clock> = Arc::clone(&node.environment().clock);
+    let entropy: Arc<dyn Entropy> = node.environment().entropy.fork("audit");
     Client { state: Arc::clone(state), node, gateway, clock, entropy }
 }
 
@@ -72,7 +72,7 @@ pub(super) async fn check_liveness(
 }
 
 async fn probe(client: &Client, key: &Key) -> Result<(), CatalogError> {
-    let bucket = client.node.directory.bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)?;
+    let bucket = client.node.registry().bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)?;
     let longest = if client.state.is_erasure_coded { 1_200_000 } else { 20_000 };
     for length in [100, 2_000, longest] {
         client.put_with_length(&bucket, key, length, BodyEnd::Complete).await?;
@@ -151,7 +151,7 @@ pub(super) async fn wait_for_gc(cluster: &Arc<Cluster>, timeout: Duration) -> an
     for node in cluster.these_up(&cluster.remaining(), timeout).await? {
         while let Err(error) = check_gc(&node).await {
             if time.elapsed() >= until {
-                let name = node.coordinator.site().node.short();
+                let name = node.coordinator.context().node.short();
                 bail!(
                     "{timeout:?} after healing, {name} has not finished garbage collection: \
                      {error:#}"
@@ -201,7 +201,7 @@ fn check_extent_is_live(node: &Node, extent: ExtentId) -> anyhow::Result<()> {
 }
 
 fn bucket(client: &Client) -> anyhow::Result<Arc<BucketRecord>> {
-    client.node.directory.bucket(BUCKET).context("the bucket does not exist")
+    client.node.registry().bucket(BUCKET).context("the bucket does not exist")
 }
 
 fn request_error(client: &Client, operation: &str, error: &CatalogError) -> anyhow::Error {

@@ -63,7 +63,7 @@ impl Client {
                 Phase::Faults => {}
                 Phase::After => return,
             }
-            let Some(bucket) = self.node.directory.bucket(BUCKET) else {
+            let Some(bucket) = self.node.registry().bucket(BUCKET) else {
                 continue;
             };
             let key = self.random_key();

@@ -205,7 +205,7 @@ pub(super) async fn check_newest_writes(
 ) -> anyhow::Result<()> {
     let mut first: BTreeMap<Bytes, u64> = BTreeMap::new();
     for node in cluster.all_up(Duration::from_secs(5)).await? {
-        let bucket = node.directory.bucket(BUCKET).context("the bucket does not exist")?;
+        let bucket = node.registry().bucket(BUCKET).context("the bucket does not exist")?;
         for key in &state.keys {
             let reader = match node.catalog.get_object(&bucket, key, None).await {
                 Ok(reader) => reader,

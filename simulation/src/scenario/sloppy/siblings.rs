@@ -150,7 +150,7 @@ impl SiblingWriter {
             }
             let index = usize::try_from(self.entropy.below(self.state.keys.len() as u64));
             let key = self.state.keys[index.unwrap_or_default()].clone();
-            let Some(bucket) = self.node.directory.bucket(BUCKET) else { continue };
+            let Some(bucket) = self.node.registry().bucket(BUCKET) else { continue };
             Box::pin(self.write(&bucket, &key)).await;
         }
     }
@@ -208,7 +208,7 @@ pub(super) async fn check_no_sibling_lost(
 ) -> anyhow::Result<()> {
     let mut first: BTreeMap<Key, BTreeSet<u64>> = BTreeMap::new();
     for node in cluster.all_up(Duration::from_secs(5)).await? {
-        let bucket = node.directory.bucket(BUCKET).context("the bucket does not exist")?;
+        let bucket = node.registry().bucket(BUCKET).context("the bucket does not exist")?;
         for key in &state.keys {
             let read = node.catalog.kv().get(&bucket, key, Level::All).await;
             let read =

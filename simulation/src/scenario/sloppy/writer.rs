@@ -102,7 +102,7 @@ impl Writer {
     }
 
     async fn write(&self, key: &Key) {
-        let Some(bucket) = self.node.directory.bucket(BUCKET) else { return };
+        let Some(bucket) = self.node.registry().bucket(BUCKET) else { return };
         let length = match self.entropy.below(20) {
             0..3 => None,
             3..14 => Some(self.entropy.below(500)),

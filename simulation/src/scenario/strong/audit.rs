@@ -57,7 +57,7 @@ pub(super) async fn read_all(
     let keys = state.history.lock().keys();
     let mut views = Vec::new();
     for client in clients(cluster, state, &gateways).await? {
-        let bucket = client.node.directory.bucket(BUCKET).context("the bucket does not exist")?;
+        let bucket = client.node.registry().bucket(BUCKET).context("the bucket does not exist")?;
         let via = client.gateway.short();
         let mut view = BTreeMap::new();
         for key in &keys {

@@ -53,8 +53,8 @@ impl Client {
             state: Arc::clone(state),
             node: Arc::clone(node),
             gateway,
-            clock: Arc::clone(&node.seams.clock),
-            entropy: node.seams.entropy.fork(label),
+            clock: Arc::clone(&node.environment().clock),
+            entropy: node.environment().entropy.fork(label),
         }
     }
 
@@ -67,7 +67,7 @@ impl Client {
                 Phase::Faults => {}
                 Phase::After => return,
             }
-            let Some(bucket) = self.node.directory.bucket(BUCKET) else { continue };
+            let Some(bucket) = self.node.registry().bucket(BUCKET) else { continue };
             let index = self.entropy.below(self.state.keys.len() as u64);
             let key = self.state.keys[usize::try_from(index).unwrap_or_default()].clone();
             let deadline = deadline_in(&*self.clock, OPERATION_TIMEOUT);
@@ -125,7 +125,7 @@ impl Client {
 
     /// Issues every kind of request that a gateway must serve.
     pub(super) async fn probe(&self, key: &Key) -> Result<(), CatalogError> {
-        let bucket = self.node.directory.bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)?;
+        let bucket = self.node.registry().bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)?;
         let if_match = |etag| WriteCondition::Matches(vec![etag]);
         let first = self.put(&bucket, key, WriteCondition::Always).await?;
         let second = self.put(&bucket, key, if_match(first)).await?;

@@ -192,7 +192,7 @@ async fn check_expected_state(
     convergence::wait_for_convergence(cluster, usize::from(plan.copies), CONVERGENCE_TIMEOUT)
         .await?;
     for node in cluster.all_up(Duration::from_secs(5)).await? {
-        let bucket = node.directory.bucket(BUCKET).context("the bucket does not exist")?;
+        let bucket = node.registry().bucket(BUCKET).context("the bucket does not exist")?;
         for expected in expected_keys {
             let key = &expected.key;
             let seen = expected.api.read(&node, &bucket, key).await;

@@ -29,7 +29,7 @@ pub(super) async fn check_down_replica_is_not_verified(
     let others: Vec<_> = cluster.members().into_iter().filter(|node| *node != down_node).collect();
     let nodes = cluster.these_up(&others, Duration::from_secs(5)).await?;
     let Some(node) = nodes.first() else { return Ok(()) };
-    let since = node.coordinator.site().now();
+    let since = node.coordinator.context().now();
     node.repair.inventory(OperatorCommand::Start { partition: None, since }).await?;
     time.sleep(Duration::from_secs(3 * plan.interval_seconds + 10)).await;
     let layout = node.coordinator.layout()?;

@@ -244,13 +244,13 @@ impl<'a> KeyWriter<'a> {
 
     async fn put_once(&self, number: u64) -> Option<Result<(), Outcome>> {
         let node = self.gateway().await?;
-        let bucket = node.directory.bucket(BUCKET)?;
+        let bucket = node.registry().bucket(BUCKET)?;
         if self.api == Api::Kv {
             return Some(self.outcome(Box::pin(self.put_value(&node, &bucket, number))).await);
         }
         let write = WriteId(number);
         let length = usize::try_from(1 + self.entropy.below(600)).unwrap_or(1);
-        let (clock, entropy) = (Arc::clone(&node.seams.clock), self.entropy.fork("body"));
+        let (clock, entropy) = (Arc::clone(&node.environment().clock), self.entropy.fork("body"));
         let mut body = SimBody::new(
             bytes_of(write, length),
             md5_of(write, 0),
@@ -289,7 +289,7 @@ impl<'a> KeyWriter<'a> {
 
     async fn delete_once(&self) -> Option<Result<(), Outcome>> {
         let node = self.gateway().await?;
-        let bucket = node.directory.bucket(BUCKET)?;
+        let bucket = node.registry().bucket(BUCKET)?;
         if self.api == Api::Kv {
             let level = (Level::Strict, KvBase::Anything);
             let deleted = node.catalog.kv().delete(&bucket, &self.key, level);

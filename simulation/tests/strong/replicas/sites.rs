@@ -87,7 +87,7 @@ fn site_of(name: &str) -> usize {
 }
 
 fn bucket_in(catalog: &Catalog, site: usize) -> Result<Arc<BucketRecord>, CatalogError> {
-    catalog.directory().bucket(&name_of(site)).ok_or(CatalogError::NoSuchBucket)
+    catalog.registry().bucket(&name_of(site)).ok_or(CatalogError::NoSuchBucket)
 }
 
 struct Transport {
@@ -195,7 +195,7 @@ pub(super) fn with_buckets<F: Future<Output = ()>>(
         for site in 0..count {
             let (name, owner) = (name_of(site).parse().unwrap(), OwnerId("o".to_owned()));
             let request = CreateBucket::new(name, owner, Level::Strong);
-            while sites.catalog().directory().create_bucket(request.clone()).await.is_err() {
+            while sites.catalog().registry().create_bucket(request.clone()).await.is_err() {
                 sites.sleep_millis(100).await;
             }
         }
@@ -287,7 +287,7 @@ impl Sites {
 
     pub(super) async fn configure(&self, site: usize, edit: impl Fn(&mut BucketSettings) + Sync) {
         let (catalog, bucket) = (self.catalog(), self.bucket(site));
-        let change = catalog.directory().change_settings_fenced(&bucket, |settings| {
+        let change = catalog.registry().change_settings_fenced(&bucket, |settings| {
             edit(settings);
             Ok(())
         });
@@ -302,7 +302,7 @@ impl Sites {
     pub(super) async fn set_versioning(&self, sites: &[usize], versioning: Versioning) {
         for site in sites {
             let (catalog, bucket) = (self.catalog(), self.bucket(*site));
-            Box::pin(catalog.directory().set_versioning(&bucket, versioning)).await.unwrap();
+            Box::pin(catalog.registry().set_versioning(&bucket, versioning)).await.unwrap();
         }
     }
 
@@ -321,7 +321,7 @@ impl Sites {
         {
             let node = self.cluster().node(id(number))?;
             let work = work(node.catalog.clone()).map(|value| drop(done.send(value)));
-            node.seams.tasks.spawn("request", Box::pin(work)).detach();
+            node.environment().tasks.spawn("request", Box::pin(work)).detach();
         }
         match select(result, Box::pin(self.sleep(30))).await {
             Either::Left((value, _)) => value.ok(),

@@ -90,7 +90,7 @@ pub struct AccessLog {
 
 impl Observer for AccessLog {
     fn is_interested(&self, api: Api) -> bool {
-        api != Api::Kv && self.catalog.directory().has_access_logging()
+        api != Api::Kv && self.catalog.registry().has_access_logging()
     }
 
     fn observe(&self, event: &Event) {
@@ -119,7 +119,7 @@ impl AccessLog {
 
     /// Buffers the records of `event` if the bucket called `name` has logging enabled.
     fn add(&self, name: &str, event: &Event, records: impl FnOnce(&BucketRecord) -> Vec<String>) {
-        let Some(bucket) = self.catalog.directory().bucket(name) else { return };
+        let Some(bucket) = self.catalog.registry().bucket(name) else { return };
         let Some(logging) = &bucket.settings.logging else { return };
         let now = self.config.clock.monotonic();
         for record in records(&bucket) {
@@ -146,7 +146,7 @@ impl AccessLog {
                     Some(time) => next.within(time.since(log.config.clock.monotonic())),
                     None => next,
                 };
-                Some(next.telling(&result))
+                Some(next.with_error_of(&result))
             }
             .boxed()
         };
@@ -211,7 +211,7 @@ impl AccessLog {
     }
 
     async fn write(&self, LogObject { batch, key, .. }: &LogObject) -> Result<(), S3Error> {
-        let (registry, stream) = (self.catalog.directory(), &batch.stream);
+        let (registry, stream) = (self.catalog.registry(), &batch.stream);
         if let Some(reason) = registry.unready() {
             return Err(S3Error::with(Code::ServiceUnavailable, reason));
         }
@@ -242,7 +242,7 @@ impl AccessLog {
                 attributes.key_id.clone_from(id);
                 NewEncryption::Named(id.as_deref().map(kms::key_for_write).transpose()?.flatten())
             }
-            None if !self.catalog.directory().encrypts_all() => return Ok(None),
+            None if !self.catalog.registry().encrypts_all() => return Ok(None),
             Some(DefaultKey::Cluster) | None => NewEncryption::Cluster,
         };
         let encryption = self.catalog.new_encryption(target, key, &requested).await?;

@@ -153,7 +153,7 @@ pub(super) async fn run_copy<T: Send + 'static>(
     let (sender, receiver) = oneshot::channel();
     // The send fails if the client has disconnected, and the result is then not needed.
     let task = async move { drop(sender.send(work.await)) }.in_current_span();
-    let _task = call.catalog().coordinator().site().tasks.spawn_bulk("copy", Box::pin(task));
+    let _task = call.catalog().coordinator().context().tasks.spawn_bulk("copy", Box::pin(task));
     // If the task ended without a result, it may already have written the object record.
     let reason =
         || "the copy was interrupted, possibly because the node is shutting down".to_owned();

@@ -75,7 +75,7 @@ pub(super) fn check(call: &Call, object: &NewObject) -> Result<(), S3Error> {
         return Ok(());
     }
     check_bucket(call.bucket()?)?;
-    let now = call.catalog().coordinator().site().time_of_day();
+    let now = call.catalog().coordinator().context().time_of_day();
     object.lock.retention.map_or(Ok(()), |retention| check_date(retention, now))
 }
 

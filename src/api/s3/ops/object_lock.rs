@@ -89,7 +89,7 @@ impl PutObjectRetention {
         let access = call.access.with_lock(ObjectLock { retention, hold: None });
         let call = Call { access, ..call };
         let permit = call.access.target()?;
-        let now = call.catalog().coordinator().site().time_of_day();
+        let now = call.catalog().coordinator().context().time_of_day();
         if let Some(retention) = retention {
             lock_headers::check_date(retention, now)?;
         }

@@ -221,7 +221,7 @@ impl Catalog {
         let mut reservations = vec![self.reserve_quota(bucket, amount(declared)).await?];
         // Take the start time before storing any data, because replicas use it to reject records
         // whose data may have been garbage collected.
-        let started_at = self.coordinator.site().now();
+        let started_at = self.coordinator.context().now();
         let (key, class) = (&target.head.key, target.object.class);
         let params = self.extent_write_params_for_class(class, bucket, key, started_at)?;
         let mut body = ChecksummedBody::new(body, &crcs);
@@ -273,7 +273,7 @@ impl Catalog {
             // A replica that accepted a lost attempt has queued the new extents for collection, so
             // all attempts must end well within the read grace period.
             let deadline = *deadline.get_or_insert_with(|| self.retry_deadline());
-            if self.coordinator.site().clock.monotonic() > deadline {
+            if self.coordinator.context().clock.monotonic() > deadline {
                 return Err(CatalogError::Overtaken.into());
             }
             let (write, before) = (base.row.original_write(), base.object.body.clone());

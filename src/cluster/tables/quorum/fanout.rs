@@ -231,7 +231,7 @@ impl<C: Payload> Fanout<C> {
     /// Continues the fan-out in the background. Each request has a deadline, and the payload stays
     /// in memory until all have finished. If `permits` has no free permit, abandons the remaining
     /// requests to anti-entropy and returns false.
-    pub fn go_on_behind(mut self, permits: &Arc<Semaphore>) -> bool {
+    pub fn continue_in_background(mut self, permits: &Arc<Semaphore>) -> bool {
         if self.pending.is_empty() {
             // A replica may have rejected the write before the quorum was reached.
             self.record_missed();
@@ -254,6 +254,11 @@ impl<C: Payload> Fanout<C> {
         };
         tasks.spawn("late write answers", late.boxed()).detach();
         true
+    }
+
+    #[doc(hidden)]
+    pub fn go_on_behind(self, permits: &Arc<Semaphore>) -> bool {
+        self.continue_in_background(permits)
     }
 
     fn record_missed(&self) {

@@ -224,8 +224,13 @@ impl QuorumCoordinator {
 
     /// Returns the node context.
     #[must_use]
-    pub fn site(&self) -> &Arc<NodeContext> {
+    pub fn context(&self) -> &Arc<NodeContext> {
         &self.context
+    }
+
+    #[doc(hidden)]
+    pub fn site(&self) -> &Arc<NodeContext> {
+        self.context()
     }
 
     /// Returns the local replica.

@@ -293,7 +293,7 @@ impl QuorumCoordinator {
             _ => None,
         });
         let newer = newer.max_by_key(|newer| newer.order()).cloned();
-        if !fanout.go_on_behind(&self.background_permits) {
+        if !fanout.continue_in_background(&self.background_permits) {
             LATE_DROPPED.inc();
         }
         probe::crash_point("write reached its quorum, response not sent");

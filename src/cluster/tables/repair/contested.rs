@@ -37,7 +37,7 @@ impl Coordinator {
                 }
             }
         }
-        contested.next(RETRY_DELAY).telling(&result)
+        contested.next(RETRY_DELAY).with_error_of(&result)
     }
 
     async fn resolve_contested_row(

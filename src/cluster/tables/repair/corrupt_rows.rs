@@ -240,7 +240,7 @@ impl Coordinator {
                 if let Err(error) = &result {
                     log::error!(%error, "row scrub failed");
                 }
-                Some(NextStep::after(*interval).telling(&result))
+                Some(NextStep::after(*interval).with_error_of(&result))
             }
             .boxed()
         };

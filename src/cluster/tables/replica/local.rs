@@ -264,7 +264,7 @@ impl Replica {
         let schema = Arc::clone(self.schema(write.row.table)?);
         let info = schema.record_info(write.record)?;
         let mode = self.replication_mode(write.row.table, &write.row.routing);
-        let uses_paxos = mode.heeds_rounds_of(info.ballot.era);
+        let uses_paxos = mode.requires_acceptor_for(info.ballot.era);
         if info.lineage.is_some() && uses_paxos {
             return self.replay(write, info.ballot).await;
         }

@@ -51,12 +51,17 @@ impl ReplicationMode {
     /// If not, the value is merged like any other write, because last-write-wins writes ignore
     /// promises.
     #[must_use]
-    pub const fn heeds_rounds_of(self, era: u32) -> bool {
+    pub const fn requires_acceptor_for(self, era: u32) -> bool {
         match self {
             Self::Unknown | Self::Rounds(_) => true,
             Self::Stamps(since) => era > since,
             Self::Nobody => false,
         }
+    }
+
+    #[doc(hidden)]
+    pub const fn heeds_rounds_of(self, era: u32) -> bool {
+        self.requires_acceptor_for(era)
     }
 }
 

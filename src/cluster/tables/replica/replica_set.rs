@@ -60,17 +60,22 @@ impl ReplicaSet {
 
     /// Returns the metadata voters, which decide the rows of fully replicated tables.
     #[must_use]
-    pub fn of_everybody(layout: &Layout) -> Self {
+    pub fn of_metadata_voters(layout: &Layout) -> Self {
         let voters = layout.deciders();
         let (epoch, nodes) = (voters.shift.epoch, PreferenceList::new(voters.nodes.into_iter()));
         Self { epoch, nodes, placement: Placement::AllMembers, transitional: Vec::new() }
+    }
+
+    #[doc(hidden)]
+    pub fn of_everybody(layout: &Layout) -> Self {
+        Self::of_metadata_voters(layout)
     }
 
     /// Returns the replica set for the rows of `table` in `partition`.
     #[must_use]
     pub fn of_rows(layout: &Layout, table: TableId, partition: Partition) -> Self {
         match table.is_full_copy() {
-            true => Self::of_everybody(layout),
+            true => Self::of_metadata_voters(layout),
             false => Self::of(layout, partition),
         }
     }

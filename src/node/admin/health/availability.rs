@@ -225,7 +225,7 @@ fn majority_factors(buckets: impl Iterator<Item = (u8, Level, KvMode)>) -> BTree
 impl Node {
     /// Returns the quorum requirements of all buckets, as input for [`availability`].
     pub(crate) fn quorum_requirements(&self, layout: &Layout) -> QuorumRequirements {
-        let buckets = self.directory.buckets();
+        let buckets = self.registry().buckets();
         let is_on_ring = |bucket: &&BucketRecord| {
             layout.range_count() == 0
                 || shards(bucket).iter().any(|routing| layout.splits().shard(routing).is_none())
@@ -239,7 +239,7 @@ impl Node {
             requirements.levels = on_ring.iter().map(|it| (usize::from(it.n), it.level)).collect();
         }
         for shard in &layout.splits().shards {
-            let bucket = bucket_of(&shard.routing).and_then(|id| self.directory.bucket_by_id(id));
+            let bucket = bucket_of(&shard.routing).and_then(|id| self.registry().bucket_by_id(id));
             let Some(bucket) = bucket else { continue };
             let needs_majority = !bucket.level.is_sloppy() || bucket.settings.kv == KvMode::Strong;
             requirements.ranges.extend(shard.ranges.iter().map(|range| {

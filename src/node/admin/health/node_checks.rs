@@ -74,7 +74,7 @@ impl Node {
     /// Returns a finding if this node's TLS certificate is outside its validity period or expires
     /// soon.
     fn certificate_finding(&self) -> Option<Finding> {
-        let fault = self.certificate.get()?.fault_of_time(self.seams.clock.wall())?;
+        let fault = self.certificate.get()?.fault_of_time(self.environment().clock.wall())?;
         Some(HealthCode::CertificateExpired.finding(
             format!("the TLS certificate of node {} {fault}", self.settings.name),
             "renew the files in s3.tls_cert and s3.tls_key, then send SIGHUP to the node",
@@ -82,7 +82,7 @@ impl Node {
     }
 
     fn clock_findings(&self, nodes: &[NodeStatus]) -> Vec<Finding> {
-        let now = self.seams.clock.monotonic();
+        let now = self.environment().clock.monotonic();
         let clocks = &self.membership.memory().clocks;
         let median = clocks.median(now).map_or(0, |(median, _)| median);
         let is_skewed = |node: &&NodeStatus| {

@@ -73,7 +73,8 @@ impl Node {
     fn object_findings(&self, tally: &Tally, counts: ObjectCounts) -> Vec<Finding> {
         let buckets = |has: fn(&ShardTally) -> bool| {
             let shards = tally.shards.iter().filter(|(_, shard)| has(shard));
-            let buckets = shards.filter_map(|(shard, _)| self.directory.bucket_by_id(shard.bucket));
+            let buckets =
+                shards.filter_map(|(shard, _)| self.registry().bucket_by_id(shard.bucket));
             let names: BTreeSet<String> = buckets.map(|bucket| bucket.name.to_string()).collect();
             abbreviated_list(&names.into_iter().collect::<Vec<_>>())
         };
@@ -118,7 +119,7 @@ impl Node {
         let layout = self.membership.holder().current();
         let mut by_name: BTreeMap<String, BucketLoss> = BTreeMap::new();
         let mut update = |shard: ShardId, change: &dyn Fn(&mut BucketLoss, &BucketRecord)| {
-            let Some(bucket) = self.directory.bucket_by_id(shard.bucket) else { return };
+            let Some(bucket) = self.registry().bucket_by_id(shard.bucket) else { return };
             let (name, shards) = (bucket.name.to_string(), bucket.index_shards.max(1));
             let new =
                 BucketLoss { bucket: name.clone(), shards, acknowledged: true, ..<_>::default() };

@@ -65,7 +65,7 @@ impl Node {
     /// Returns the findings about narrow metadata and about the range limit.
     pub(crate) fn range_findings(&self, layout: &Layout) -> Vec<Finding> {
         let mut narrow: BTreeMap<NarrowCause, Vec<String>> = BTreeMap::new();
-        for bucket in self.directory.buckets() {
+        for bucket in self.registry().buckets() {
             if let Some(cause) = self.narrow_metadata(layout, &bucket) {
                 narrow.entry(cause).or_default().push(bucket.name.to_string());
             }

@@ -35,14 +35,14 @@ impl Node {
         let is_alone =
             || self.peers().iter().filter(|peer| peer.liveness == Liveness::Up).count() <= 1;
         let is_rejected = || !self.coordinator.transport().secret_mismatches().is_empty();
-        self.directory.is_locked()
-            || (is_rejected() && is_alone() && self.directory.credentials().is_empty())
+        self.registry().is_locked()
+            || (is_rejected() && is_alone() && self.registry().credentials().is_empty())
     }
 
     fn undecryptable_finding(&self) -> Option<Finding> {
-        let undecryptable = self.directory.sealed_credentials();
+        let undecryptable = self.registry().sealed_credentials();
         let keys = undecryptable.iter().filter(|id| is_named_key(id)).count();
-        let (name, is_locked) = (&self.settings.name, self.directory.is_locked());
+        let (name, is_locked) = (&self.settings.name, self.registry().is_locked());
         let cause = match is_locked {
             true => format!("node {name} has the wrong cluster.secret"),
             false => format!("node {name} lacks an earlier cluster.secret"),

@@ -19,11 +19,11 @@ const LAGGING_SECONDS: u64 = 300;
 impl Node {
     /// Returns the findings about the backlogs of all targets and sites.
     pub(super) fn target_findings(&self) -> Vec<Finding> {
-        let (now, mut findings) = (self.seams.clock.wall(), Vec::new());
+        let (now, mut findings) = (self.environment().clock.wall(), Vec::new());
         for backlog in self.catalog.target_backlogs().iter() {
             if backlog.purpose == Purpose::Notification {
                 let default = (DEFAULT_BACKLOG_LIMIT, OverflowPolicy::default());
-                let target = self.directory.target(&backlog.target);
+                let target = self.registry().target(&backlog.target);
                 let limit = target.map_or(default, |it| (it.backlog_limit, it.overflow));
                 findings.extend(limit_finding(backlog, limit));
             }

@@ -99,7 +99,7 @@ pub async fn compare(
     peer: &ExactPeer,
     options: &CompareOptions,
 ) -> Result<Comparison, ExactError> {
-    let started = catalog.coordinator().site().clock.wall();
+    let started = catalog.coordinator().context().clock.wall();
     peer.ticket(catalog, bucket).await?;
     let rules = match &subscription.rules {
         SubscriptionRules::Replication(rules) => Some(rules.clone()),

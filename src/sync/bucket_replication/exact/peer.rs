@@ -154,7 +154,7 @@ impl ExactPeer {
     }
 
     async fn session(&self, catalog: &Catalog) -> Result<Session, ExactError> {
-        let now = catalog.coordinator().site().clock.monotonic();
+        let now = catalog.coordinator().context().clock.monotonic();
         let cached = *self.session.lock();
         if let Some(session) = cached.filter(|it| now < it.received_at + TICKET_AGE_MAX) {
             return Ok(session);
@@ -178,7 +178,7 @@ impl ExactPeer {
         *self.session.lock() = Some(Session {
             info: PeerInfo { is_versioned: response.is_versioned },
             ticket: response.ticket,
-            received_at: catalog.coordinator().site().clock.monotonic(),
+            received_at: catalog.coordinator().context().clock.monotonic(),
         });
         let Reply::Failed { reason, is_permanent } = &response.reply else {
             return Ok(response.reply);

@@ -63,7 +63,7 @@ pub async fn receive(
         _ => None,
     };
     result.iter().for_each(|result| RECEIVED.with_label_values(&[*result]).inc());
-    let ticket = catalog.coordinator().site().now();
+    let ticket = catalog.coordinator().context().now();
     match encode_response(&Response { ticket, is_versioned: bucket.is_versioned(), reply }) {
         Ok(body) => ExactResponse { status, body },
         Err(_) => ExactResponse { status: StatusCode::INTERNAL_SERVER_ERROR, body: Bytes::new() },

@@ -110,7 +110,7 @@ impl PlainDelivery<'_> {
 
     /// Returns the retention of `record` unless it has ended. S3 rejects a date in the past.
     fn active_retention(&self, record: &ObjectRecord) -> Option<Retention> {
-        let now = self.catalog.coordinator().site().clock.wall();
+        let now = self.catalog.coordinator().context().clock.wall();
         record.lock.retention.filter(|retention| retention.until > now)
     }
 

@@ -136,7 +136,7 @@ impl WatchHub {
         let idle = self.state.leaseholders.lock().enqueue(&topics, &change);
         for peer in idle {
             let task = Arc::clone(&self.state).forward(peer).boxed();
-            self.state.coordinator.site().tasks.spawn("watch forwarding", task).detach();
+            self.state.coordinator.context().tasks.spawn("watch forwarding", task).detach();
         }
     }
 
@@ -235,7 +235,7 @@ impl WatchHub {
 
 impl HubState {
     pub(super) fn clock(&self) -> &dyn Clock {
-        &*self.coordinator.site().clock
+        &*self.coordinator.context().clock
     }
 
     /// Marks `feed` as active. The caller holds one of the two locks, which orders this call with

@@ -108,7 +108,7 @@ impl HubState {
     /// request failed.
     async fn call_members(&self, request: &Request) -> Vec<(NodeId, Option<Response>)> {
         let Ok(layout) = self.coordinator.layout() else { return Vec::new() };
-        let local = self.coordinator.site().node;
+        let local = self.coordinator.context().node;
         let peers: Vec<NodeId> =
             layout.members().iter().map(|it| it.node).filter(|it| *it != local).collect();
         let call = |peer: NodeId| async move {

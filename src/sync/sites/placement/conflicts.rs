@@ -138,14 +138,14 @@ impl BodySource for SavedBody {
 impl Placements {
     /// Returns this site's conflict bucket, unless it is missing or an account has taken its name.
     fn conflict_bucket(&self) -> Option<Arc<BucketRecord>> {
-        let bucket = self.catalog.directory().bucket(&conflict_bucket(&self.sites.local()?));
+        let bucket = self.catalog.registry().bucket(&conflict_bucket(&self.sites.local()?));
         bucket.filter(|bucket| bucket.owner.0 == OPERATOR)
     }
 
     async fn create_conflict_bucket(&self) -> Result<Arc<BucketRecord>, PlacementError> {
         let name = conflict_bucket(&self.local()?);
         let invalid = |error: InvalidBucketName| PlacementError::Refused(error.to_string());
-        let (owner, registry) = (OwnerId(OPERATOR.to_owned()), self.catalog.directory());
+        let (owner, registry) = (OwnerId(OPERATOR.to_owned()), self.catalog.registry());
         let request = CreateBucket::new(name.parse().map_err(invalid)?, owner, Level::Strong);
         match Box::pin(registry.create_bucket(request)).await {
             Ok(_) | Err(RegistryError::BucketOwned | RegistryError::BucketTaken) => {}

@@ -87,7 +87,7 @@ impl Placements {
         }
         let (this, steps) = (Arc::clone(self), plan.clone());
         let start = |_: Phase| async move { this.apply_failover(steps).await }.boxed();
-        let (context, job) = (self.catalog.coordinator().site(), format!("{request:?}"));
+        let (context, job) = (self.catalog.coordinator().context(), format!("{request:?}"));
         Ok(match self.failovers.run(context, job, start).await? {
             Progress::Running(_) => plan,
             Progress::Finished(report) => report,
@@ -120,7 +120,7 @@ impl Placements {
             buckets: Vec::new(),
             without_copy: Vec::new(),
         };
-        for bucket in self.catalog.directory().buckets() {
+        for bucket in self.catalog.registry().buckets() {
             let name = bucket.name.to_string();
             let is_selected = request.buckets.is_empty() || request.buckets.contains(&name);
             let placement = bucket.settings.placement.as_deref();

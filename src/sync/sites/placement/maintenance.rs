@@ -55,7 +55,7 @@ impl Placements {
     /// Returns whether this node is the first member that appears to be up.
     fn is_first_member(&self) -> bool {
         let coordinator = self.catalog.coordinator();
-        let me = coordinator.site().node;
+        let me = coordinator.context().node;
         coordinator.layout().is_ok_and(|layout| {
             let mut nodes = layout.members().iter().map(|member| member.node);
             nodes.find(|node| *node == me || coordinator.peers().liveness(*node) == Liveness::Up)
@@ -80,7 +80,7 @@ impl Placements {
             }
             // This node may know the placement before its epoch is fenced on all replicas.
             if !is_fenced {
-                let registry = self.catalog.directory();
+                let registry = self.catalog.registry();
                 Box::pin(registry.change_settings_fenced(bucket, |_| Ok(()))).await?;
             }
         }
@@ -91,7 +91,7 @@ impl Placements {
 impl Maintenance {
     async fn step(&mut self) -> NextStep {
         let placements = Arc::clone(&self.placements);
-        let registry = placements.catalog.directory();
+        let registry = placements.catalog.registry();
         let is_responsible = || placements.is_first_member() && registry.unready().is_none();
         let Some(local) = placements.sites.local().filter(|_| is_responsible()) else {
             return NextStep::after(INTERVAL);
@@ -116,7 +116,7 @@ impl Maintenance {
         self.purges.retain(|id, _| is_dropping(id));
         self.purged.retain(is_dropping);
         let is_purging = !self.purges.is_empty() && result.is_ok();
-        NextStep::after(if is_purging { PURGE_PAUSE } else { INTERVAL }).telling(&result)
+        NextStep::after(if is_purging { PURGE_PAUSE } else { INTERVAL }).with_error_of(&result)
     }
 
     async fn maintain(
@@ -203,7 +203,7 @@ impl Maintenance {
             return Ok(false);
         }
         // The tombstones of the purge would hide the objects of a later copy at this site.
-        self.purged.insert(catalog.directory().renew_bucket_id(bucket).await?);
+        self.purged.insert(catalog.registry().renew_bucket_id(bucket).await?);
         Ok(true)
     }
 
@@ -237,7 +237,7 @@ impl Maintenance {
             }
             drop(ended);
         };
-        let tasks = &self.placements.catalog.coordinator().site().tasks;
+        let tasks = &self.placements.catalog.coordinator().context().tasks;
         self.comparison = Some((tasks.spawn("site comparison", task.boxed()), running));
     }
 }

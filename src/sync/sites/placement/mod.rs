@@ -150,7 +150,7 @@ impl Placements {
     /// Returns whether the cluster is one of several sites. The check is one atomic load.
     #[must_use]
     pub fn is_active(&self) -> bool {
-        self.catalog.directory().has_sites()
+        self.catalog.registry().has_sites()
     }
 
     /// Returns whether a site has this name.
@@ -184,7 +184,7 @@ impl Placements {
     }
 
     fn clock(&self) -> &dyn Clock {
-        &*self.catalog.coordinator().site().clock
+        &*self.catalog.coordinator().context().clock
     }
 
     fn now(&self) -> UnixMillis {
@@ -195,7 +195,7 @@ impl Placements {
     fn placed(&self, name: &str) -> Result<(Arc<BucketRecord>, Placement), PlacementError> {
         let local = self.local()?;
         let missing = || PlacementError::NotFound(format!("bucket '{name}' does not exist"));
-        let bucket = self.catalog.directory().bucket(name).ok_or_else(missing)?;
+        let bucket = self.catalog.registry().bucket(name).ok_or_else(missing)?;
         let placement = bucket.settings.placement.as_deref().cloned();
         Ok((bucket, placement.unwrap_or_else(|| Placement::at(&local))))
     }

@@ -155,7 +155,7 @@ impl Placements {
                 self.monitor.has_conflicts.store(has_conflicts, Ordering::Relaxed);
             }
         }
-        self.peers.retain(|bucket| self.catalog.directory().bucket_by_id(bucket).is_some());
+        self.peers.retain(|bucket| self.catalog.registry().bucket_by_id(bucket).is_some());
         let problems = self.problems();
         for (problem, label) in [
             (PlacementProblem::Frozen, "frozen"),
@@ -186,7 +186,7 @@ impl Placements {
 
     /// Returns this site's report.
     pub(super) async fn local_report(&self) -> Result<StatusReport, PlacementError> {
-        let (registry, now) = (self.catalog.directory(), self.clock().monotonic());
+        let (registry, now) = (self.catalog.registry(), self.clock().monotonic());
         if let Some(reason) = registry.unready() {
             return Err(PlacementError::unavailable(reason));
         }
@@ -228,7 +228,7 @@ impl Placements {
         let mut problems: BTreeMap<_, Vec<String>> = BTreeMap::new();
         let Some(local) = self.sites.local() else { return problems };
         let now = self.clock().monotonic();
-        for bucket in self.catalog.directory().buckets() {
+        for bucket in self.catalog.registry().buckets() {
             let Some(placement) = bucket.settings.placement.as_deref() else { continue };
             let frozen_for = placement.frozen.as_ref().map(|it| self.age_of(it.since));
             let checks = [

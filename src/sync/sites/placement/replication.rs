@@ -196,7 +196,7 @@ impl Placements {
         sender: &str,
         headers: &HeaderMap,
     ) -> Result<(Arc<BucketRecord>, RequestToken), String> {
-        self.catalog.directory().unready().map_or(Ok(()), Err)?;
+        self.catalog.registry().unready().map_or(Ok(()), Err)?;
         let (name, created, term, token) =
             parse_subject(headers).ok_or("the request is malformed")?;
         let (bucket, placement) = self.placed(name).map_err(|error| error.to_string())?;

@@ -126,7 +126,7 @@ fn copy_status(name: &str, placement: &Placement, site: &str, reports: &Reports)
 impl Placements {
     /// Returns the placements of all buckets. The list is empty if the cluster is not a site.
     pub async fn list(&self) -> Vec<BucketPlacement> {
-        let (buckets, reports) = (self.catalog.directory().buckets(), self.reports().await);
+        let (buckets, reports) = (self.catalog.registry().buckets(), self.reports().await);
         buckets.iter().filter_map(|it| self.describe(it.name.as_str(), &reports).ok()).collect()
     }
 

@@ -57,7 +57,7 @@ impl Placements {
     /// Returns an error if the request cannot be routed at present. It has had no effect.
     pub async fn route(&self, request: &RoutedRequest) -> Result<Option<String>, PlacementError> {
         // The frontend reports why a node that is not ready serves no requests.
-        if self.catalog.directory().unready().is_some() {
+        if self.catalog.registry().unready().is_some() {
             return Ok(None);
         }
         let Some(bucket) = self.settled_bucket(request).await? else { return Ok(None) };
@@ -106,7 +106,7 @@ impl Placements {
         else {
             return;
         };
-        let bucket = self.catalog.directory().bucket(&request.bucket);
+        let bucket = self.catalog.registry().bucket(&request.bucket);
         if let Some(bucket) = bucket.filter(|it| it.settings.is_active_active()) {
             drop(self.flush_within_limit(&bucket, Some(key), &from.sender).await);
         }
@@ -136,7 +136,7 @@ impl Placements {
         let sender_term = request.forwarded.as_ref().map_or(0, |it| it.term);
         let is_write = !matches!(request.class, RequestClass::Read | RequestClass::Home);
         loop {
-            let bucket = self.catalog.directory().bucket(name);
+            let bucket = self.catalog.registry().bucket(name);
             let placement = bucket.as_ref().and_then(|it| it.settings.placement.as_deref());
             let obstacle = match placement {
                 None if sender_term == 0 => return Ok(bucket),

@@ -89,7 +89,7 @@ impl Placements {
             Switch { placements, name, kind, request, timeout, phase }.run().boxed()
         };
         let (finished, phase) =
-            match self.switches.run(self.catalog.coordinator().site(), job, start).await? {
+            match self.switches.run(self.catalog.coordinator().context(), job, start).await? {
                 Progress::Running(phase) => (false, phase),
                 Progress::Finished(()) => (true, String::new()),
             };

@@ -103,7 +103,7 @@ impl Placements {
         let repair = if request.repair { Repair::BothWays } else { Repair::Nothing };
         let (this, bucket) = (Arc::clone(self), name.to_owned());
         let start = |phase| async move { this.verify_all(&bucket, repair, &phase).await }.boxed();
-        let (context, job) = (self.catalog.coordinator().site(), format!("{name} {repair:?}"));
+        let (context, job) = (self.catalog.coordinator().context(), format!("{name} {repair:?}"));
         let (finished, phase, copies) = match self.verifications.run(context, job, start).await? {
             Progress::Running(phase) => (false, phase, Vec::new()),
             Progress::Finished(copies) => (true, String::new(), copies),

@@ -45,9 +45,9 @@ impl Client {
         Self {
             state: Arc::clone(state),
             node: Arc::clone(node),
-            gateway: node.coordinator.site().node,
-            clock: Arc::clone(&node.seams.clock),
-            entropy: node.seams.entropy.fork(label),
+            gateway: node.coordinator.context().node,
+            clock: Arc::clone(&node.environment().clock),
+            entropy: node.environment().entropy.fork(label),
         }
     }
 
@@ -60,7 +60,7 @@ impl Client {
                 Phase::Faults => {}
                 Phase::After => return,
             }
-            let Some(bucket) = self.node.directory.bucket(BUCKET) else { continue };
+            let Some(bucket) = self.node.registry().bucket(BUCKET) else { continue };
             let index = self.entropy.below(self.state.keys.len() as u64);
             let key = self.state.keys[usize::try_from(index).unwrap_or_default()].clone();
             let deadline = deadline_in(&*self.clock, OPERATION_TIMEOUT);
@@ -91,7 +91,7 @@ impl Client {
 
     /// Issues every kind of request that a gateway must serve.
     pub(super) async fn probe(&self) -> Result<(), CatalogError> {
-        let bucket = self.node.directory.bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)?;
+        let bucket = self.node.registry().bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)?;
         let Some(key) = self.state.keys.first() else { return Ok(()) };
         self.swap(&bucket, key, self.new_value()).await?;
         self.put(&bucket, key).await?;
@@ -100,7 +100,7 @@ impl Client {
 
     /// Reads every value and every version, and verifies their content.
     pub(super) async fn read_all(&self) -> Result<(), CatalogError> {
-        let bucket = self.node.directory.bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)?;
+        let bucket = self.node.registry().bucket(BUCKET).ok_or(CatalogError::NoSuchBucket)?;
         for key in &self.state.keys {
             self.read(&bucket, key).await?;
             let listed = self.list(&bucket, key).await?;

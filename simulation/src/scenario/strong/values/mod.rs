@@ -133,7 +133,7 @@ async fn run_phases(cluster: &Arc<Cluster>, state: &Arc<State>, plan: &Plan) -> 
 /// Enables versioning on the bucket.
 async fn enable_versioning(cluster: &Arc<Cluster>) -> anyhow::Result<()> {
     let nodes = cluster.all_up(LIVENESS_TIMEOUT).await?;
-    let registry = &nodes.first().context("a cluster needs at least one node")?.directory;
+    let registry = &nodes.first().context("a cluster needs at least one node")?.registry();
     let bucket = registry.bucket(BUCKET).context("the bucket does not exist")?;
     registry.set_versioning(&bucket, Versioning::Enabled).await?;
     Ok(())

@@ -56,7 +56,7 @@ impl Repair {
                 let result = repair.upgrade()?.build_or_check_leaves().await;
                 let error = result.as_ref().err()?;
                 log::error!(%error, "failed to compute the Merkle leaves");
-                Some(NextStep::after(LEAF_RETRY_DELAY).telling(&result))
+                Some(NextStep::after(LEAF_RETRY_DELAY).with_error_of(&result))
             }
             .boxed()
         };

@@ -180,7 +180,7 @@ impl Repair {
         let paused = rows.get(Family::Local, PAUSED_KEY)?.is_some();
         let built = super::rebuild_leaves::is_built(&rows)?;
         Ok(Arc::new(Self {
-            started_at: coordinator.site().now(),
+            started_at: coordinator.context().now(),
             coordinator,
             hints,
             settings,
@@ -246,7 +246,7 @@ impl Repair {
     }
 
     pub(super) fn context(&self) -> &Arc<NodeContext> {
-        self.coordinator.site()
+        self.coordinator.context()
     }
 
     pub(super) fn me(&self) -> NodeId {

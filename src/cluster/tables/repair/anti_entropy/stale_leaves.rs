@@ -40,7 +40,7 @@ impl Repair {
             Ok(false) => next.within(ACTIVATION_DELAY),
             Err(error) => {
                 log::warn!(%error, "failed to recompute Merkle leaves after a split; will retry");
-                next.within(RETRY_DELAY).telling(&result)
+                next.within(RETRY_DELAY).with_error_of(&result)
             }
         }
     }

@@ -95,7 +95,7 @@ impl Hints {
             log::error!(%error, "failed to scan the stored hints");
             // Report a placeholder hint until the first count, so that the total is not zero.
             let unknown = HintStats { rows: 1, ..HintStats::default() };
-            BTreeMap::from([(coordinator.site().node, unknown)])
+            BTreeMap::from([(coordinator.context().node, unknown)])
         });
         ledger.end_count(None, found);
         Arc::new(Self {
@@ -122,7 +122,7 @@ impl Hints {
                 }
                 hints.start_deliveries();
                 *round = round.wrapping_add(1);
-                Some(NextStep::after(POLL_INTERVAL).telling(&counted))
+                Some(NextStep::after(POLL_INTERVAL).with_error_of(&counted))
             }
             .boxed()
         };
@@ -152,7 +152,7 @@ impl Hints {
 
     /// Starts a delivery for every target that has hints due.
     fn start_deliveries(self: &Arc<Self>) {
-        let clock = &self.coordinator.site().clock;
+        let clock = &self.coordinator.context().clock;
         for (target, stats) in self.ledger.figures() {
             let liveness = self.coordinator.peers().liveness(target);
             if self.backoff.lock().observe_liveness(target, liveness) {
@@ -175,14 +175,14 @@ impl Hints {
                 });
                 hints.backoff.lock().record_outcome(target, clock.monotonic(), pass);
             };
-            let tasks = &self.coordinator.site().tasks;
+            let tasks = &self.coordinator.context().tasks;
             tasks.spawn("hint delivery", work.boxed()).detach();
         }
     }
 
     /// Delivers all hints for a replica in batches.
     async fn deliver(&self, target: NodeId) -> Result<PassOutcome, ReplicationError> {
-        let clock = Arc::clone(&self.coordinator.site().clock);
+        let clock = Arc::clone(&self.coordinator.context().clock);
         let mut from = target.as_bytes().to_vec();
         let mut pass = PassOutcome::Complete;
         // Check first, because a pass during which the disk stops may miss some hints.
@@ -283,7 +283,7 @@ impl Hints {
         let count = hint_page.len();
         for (index, (hint_key, hint)) in hint_page.into_iter().enumerate() {
             let key = hint_key.key();
-            let now = self.coordinator.site().clock.monotonic();
+            let now = self.coordinator.context().clock.monotonic();
             if self.corrupt.lock().is_backing_off(&key, now) {
                 continue;
             }
@@ -326,7 +326,7 @@ impl Hints {
                 )),
             ) => {
                 log::error!(owner = %hint_key.target, %error, "found a corrupt hinted row");
-                let now = self.coordinator.site().clock.monotonic();
+                let now = self.coordinator.context().clock.monotonic();
                 self.corrupt.lock().record_failure(key, now);
                 Ok(None)
             }
@@ -514,7 +514,7 @@ impl Hints {
             let mut holding = 0;
             for &target in plan.owners.iter().filter(|target| **target != delivery.hint_key.target)
             {
-                if target == self.coordinator.site().node {
+                if target == self.coordinator.context().node {
                     holding += 1;
                     continue;
                 }
@@ -555,7 +555,7 @@ impl Hints {
         let others: Vec<NodeId> =
             targets.filter(|target| *target != delivery.hint_key.target).collect();
         let non_owned = NonOwnedRow { hint_targets: &others, epoch: replica_set.epoch() };
-        let is_non_owned = !replicas.contains(&self.coordinator.site().node);
+        let is_non_owned = !replicas.contains(&self.coordinator.context().node);
         let replica = self.coordinator.replica();
         let digest = digest_of(&delivery.record);
         replica.retire_hint(&hint_key, digest, is_non_owned.then_some(non_owned)).await
