@@ -3,10 +3,10 @@
 //!
 //! A new field must have `#[serde(default)]`. Decoders skip unknown fields.
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
-use super::msgpack_scan::skip_value;
+use super::reader::Reader;
 
 /// Initial buffer capacity. Typical object records and messages fit without reallocation.
 const INITIAL_CAPACITY: usize = 512;
@@ -71,21 +71,11 @@ pub(super) fn encode_with_prefix<T: Serialize>(
 /// # Errors
 /// Returns [`DecodeError`] if the input is malformed or has trailing bytes.
 pub fn decode_message<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    // Decode from the slice, because rmp-serde's stream reader copies every string, including field
-    // names.
-    let mut reader = rmp_serde::Deserializer::from_read_ref(bytes);
-    let value = T::deserialize(&mut reader).map_err(|source| DecodeError::Malformed {
-        type_name: std::any::type_name::<T>(),
-        length: bytes.len(),
-        source,
-    })?;
-    // rmp-serde ignores trailing bytes. Reading another marker fails only at the end of the input.
-    match u8::deserialize(&mut reader) {
-        Err(rmp_serde::decode::Error::InvalidMarkerRead(_)) => Ok(value),
-        _ => Err(DecodeError::Trailing {
-            type_name: std::any::type_name::<T>(),
-            trailing: skip_value(bytes).map_or(0, <[u8]>::len),
-        }),
+    let (type_name, mut reader) = (std::any::type_name::<T>(), Reader::new(bytes));
+    match T::deserialize(&mut reader) {
+        Ok(value) if reader.rest.is_empty() => Ok(value),
+        Ok(_) => Err(DecodeError::Trailing { type_name, trailing: reader.rest.len() }),
+        Err(source) => Err(DecodeError::Malformed { type_name, length: bytes.len(), source }),
     }
 }
 

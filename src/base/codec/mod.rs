@@ -15,6 +15,7 @@ mod md5;
 mod message;
 mod msgpack_scan;
 mod murmur;
+mod reader;
 
 pub use crc32c::Crc32c;
 pub use delta::{DeltaError, apply_delta, encode_delta};

@@ -52,16 +52,16 @@ pub(super) fn skip_value(mut bytes: &[u8]) -> Option<&[u8]> {
 }
 
 /// A parsed value, excluding its nested values.
-struct ValueHeader<'a> {
+pub(super) struct ValueHeader<'a> {
     /// The payload after the marker and length.
-    bytes: &'a [u8],
+    pub(super) bytes: &'a [u8],
     /// Number of directly nested values that follow.
-    values: u64,
-    rest: &'a [u8],
+    pub(super) values: u64,
+    pub(super) rest: &'a [u8],
 }
 
 #[inline]
-fn parse_header(bytes: &[u8]) -> Option<ValueHeader<'_>> {
+pub(super) fn parse_header(bytes: &[u8]) -> Option<ValueHeader<'_>> {
     let (&marker, mut rest) = bytes.split_first()?;
     let mut length = |width: u8| {
         let digits = rest.split_off(..usize::from(width))?;
