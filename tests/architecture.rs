@@ -7,43 +7,44 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Every directory of `src/` and its layer. A directory may import only strictly lower layers, so
-/// this table is also a good order in which to read the code.
+/// Every component of `src/` and its layer. A component is a whole crate or a top-level module of a
+/// crate, and may import only strictly lower layers. The compiler enforces the order of the crates;
+/// this table also orders the modules inside them.
 const LAYERS: &[(&str, u32)] = &[
-    ("codec", 0),
-    ("types", 1),
-    ("causality", 2),
-    ("cipher", 2),
-    ("ring", 2),
-    ("merkle", 2),
-    ("env", 2),
-    ("consensus", 3),
+    ("base/codec", 0),
+    ("base/types", 1),
+    ("base/causality", 2),
+    ("base/cipher", 2),
+    ("base/ring", 2),
+    ("base/merkle", 2),
+    ("base/env", 2),
+    ("base/consensus", 3),
     ("store", 3),
-    ("net", 3),
-    ("http", 3),
-    ("auth", 3),
-    ("client", 4),
-    ("membership", 4),
-    ("reconfiguration", 4),
-    ("replication", 5),
+    ("network/net", 3),
+    ("network/http", 3),
+    ("network/signature", 3),
+    ("network/client", 4),
+    ("cluster/membership", 4),
+    ("base/reconfiguration", 4),
+    ("cluster/tables", 5),
     ("blob", 6),
     ("registry", 6),
-    ("audit", 7),
+    ("access/audit", 7),
     ("catalog", 7),
-    ("rate_limit", 7),
-    ("federation", 7),
+    ("access/rate_limit", 7),
+    ("access/identity_providers", 7),
     ("topology", 7),
-    ("events", 8),
-    ("bucket_replication", 8),
-    ("import", 9),
-    ("sites", 9),
-    ("object_health", 10),
-    ("kv", 10),
-    ("minio_admin", 10),
-    ("s3", 10),
-    ("iam", 10),
-    ("admin", 10),
-    ("console", 10),
+    ("sync/events", 8),
+    ("sync/bucket_replication", 8),
+    ("sync/bucket_import", 9),
+    ("sync/sites", 9),
+    ("admin/object_health", 10),
+    ("api/kv", 10),
+    ("admin/minio_admin", 10),
+    ("api/s3", 10),
+    ("access/iam_api", 10),
+    ("admin/admin_api", 10),
+    ("admin/console", 10),
     ("node", 11),
     ("cli", 12),
     ("main.rs", 13),
@@ -55,7 +56,7 @@ const LAYERS: &[(&str, u32)] = &[
 /// may not use any sublayer. The rule covers imports and method calls. The directory's `mod.rs` is
 /// exempt, because it re-exports the sublayers.
 const SUBLAYERS: &[(&str, &[&str])] = &[
-    ("replication", &["replica", "quorum", "paxos", "repair"]),
+    ("cluster/tables", &["replica", "quorum", "paxos", "repair"]),
     (
         "catalog",
         &[
@@ -63,8 +64,8 @@ const SUBLAYERS: &[(&str, &[&str])] = &[
             "objects",
             "uploads",
             "values",
-            "dispatch",
-            "replicas",
+            "outbox",
+            "exact_replication",
             "rotation",
             "pack",
             "gc",
@@ -77,8 +78,16 @@ const SUBLAYERS: &[(&str, &[&str])] = &[
 ];
 
 /// Directories that perform no I/O, so that they behave identically in the simulation.
-const PURE: &[&str] =
-    &["codec", "types", "causality", "cipher", "ring", "merkle", "consensus", "reconfiguration"];
+const PURE: &[&str] = &[
+    "base/codec",
+    "base/types",
+    "base/causality",
+    "base/cipher",
+    "base/ring",
+    "base/merkle",
+    "base/consensus",
+    "base/reconfiguration",
+];
 
 /// Keywords and crates that a pure directory must not use.
 const IMPURE: &[&str] = &["async", "await", "tokio"];
@@ -101,13 +110,13 @@ const IO_MODULES: &[&str] = &[
     "store/os_disk.rs",
     "store/page_cache.rs",
     "store/rocks.rs",
-    "membership/identity.rs",
-    "net/runtime.rs",
-    "net/endpoint.rs",
-    "net/tcp/",
-    "net/quic.rs",
-    "http/",
-    "client/",
+    "cluster/membership/identity.rs",
+    "network/net/runtime.rs",
+    "network/net/endpoint.rs",
+    "network/net/tcp/",
+    "network/net/quic.rs",
+    "network/http/",
+    "network/client/",
     "node/",
     "cli/",
     "main.rs",
@@ -119,10 +128,10 @@ const PLACEMENT_LOOKUPS: &[&str] = &["preference_list", "owned_by"];
 
 /// Path prefixes of the modules that compute or change replica placement.
 const PLACEMENT_MODULES: &[&str] = &[
-    "ring/",
-    "reconfiguration/splits.rs",
-    "reconfiguration/steps.rs",
-    "replication/replica/replica_set.rs",
+    "base/ring/",
+    "base/reconfiguration/splits.rs",
+    "base/reconfiguration/steps.rs",
+    "cluster/tables/replica/replica_set.rs",
 ];
 
 /// File names that describe no concept. A helper belongs with its only caller, or in a file that is
@@ -131,6 +140,9 @@ const GENERIC_NAMES: &[&str] = &["utils.rs", "helpers.rs", "common.rs", "misc.rs
 
 /// The maximum number of lines in a file, not counting its inline tests.
 const LINES_MAX: usize = 600;
+
+/// The maximum number of lines in a crate, including its tests. An edit recompiles its whole crate.
+const CRATE_LINES_MAX: usize = 45_000;
 
 /// One file of `src/`.
 struct Source {
@@ -154,8 +166,14 @@ impl Source {
         }
     }
 
-    /// Returns the top-level directory in `src/`, or the file name for a file directly in `src/`.
+    /// Returns the component that contains the file, or the file's path if it is in none.
     fn directory(&self) -> &str {
+        let mut components = LAYERS.iter().map(|(name, _)| *name);
+        components.find(|name| Path::new(&self.path).starts_with(name)).unwrap_or(&self.path)
+    }
+
+    /// Returns the first part of the path, which is the name of the file's internal crate.
+    fn crate_name(&self) -> &str {
         self.path.split('/').next().unwrap_or_default()
     }
 
@@ -195,8 +213,67 @@ fn the_architecture_page_names_every_directory() {
     let Ok(page) = fs::read_to_string(root().join("ARCHITECTURE.md")) else { return };
 
     for directory in read_sources().iter().map(Source::directory).collect::<BTreeSet<_>>() {
-        let named = directory.ends_with(".rs") || page.contains(&format!("{directory}/"));
+        let named = directory.ends_with(".rs") || page.contains(&format!("`{directory}/`"));
         assert!(named, "ARCHITECTURE.md does not mention {directory}/: describe it there");
+    }
+}
+
+#[test]
+fn no_crate_is_too_large() {
+    let mut lines = BTreeMap::new();
+    for source in &read_sources() {
+        *lines.entry(source.crate_name().to_owned()).or_insert(0) += source.text.lines().count();
+    }
+
+    lines.retain(|_, lines| *lines > CRATE_LINES_MAX);
+
+    assert!(lines.is_empty(), "split these crates: {lines:?}");
+}
+
+/// Cargo does not discover the tests of these directories, because they share executables.
+#[test]
+fn every_test_file_is_compiled() {
+    let read = |path: &str| fs::read_to_string(root().join(path)).unwrap_or_default();
+    let mut declarations: String = read_sources().into_iter().map(|source| source.text).collect();
+    declarations
+        .extend(["", "src/base/", "src/cluster/"].map(|at| read(&format!("{at}Cargo.toml"))));
+    for directory in ["tests", "tests/fuzz", "simulation/tests", "jepsen/tests"] {
+        let own =
+            read(&format!("{directory}/main.rs")) + &read(&format!("{directory}/../Cargo.toml"));
+        for path in entries_of(&root().join(directory)) {
+            let name = path.file_stem().expect("a file has a name").display();
+            let is_module = [path.with_extension("rs"), path.join("mod.rs"), path.join("main.rs")]
+                .iter()
+                .any(|file| file.exists());
+            let is_declared = own.contains(&format!("mod {name};"))
+                || own.contains(&format!("name = \"{name}\""))
+                || declarations.contains(&format!("../{directory}/{name}.rs\""))
+                || declarations.contains(&format!("../{directory}/{name}/main.rs\""));
+            let is_harness = ["main.rs", "harness.rs", "fuzz/rows.rs", "guided.rs", "guided.sh"]
+                .iter()
+                .any(|file| path.ends_with(file));
+
+            assert!(
+                !is_module || is_declared || is_harness,
+                "{} is never compiled",
+                path.display()
+            );
+        }
+    }
+}
+
+/// Without this, `make test PACKAGE=NAME` would rebuild a dependency with fewer features.
+#[test]
+fn the_features_crate_names_every_dependency() {
+    let read = |path: &str| fs::read_to_string(root().join(path)).expect("a manifest can be read");
+    let (workspace, features) = (read("Cargo.toml"), read("tests/features/Cargo.toml"));
+    let section = workspace.lines().skip_while(|line| *line != "[workspace.dependencies]").skip(1);
+
+    for line in section.take_while(|line| !line.starts_with('[')) {
+        let name = line.split([' ', '.']).next().unwrap_or_default();
+        let is_exempt = ["", "#", "libfuzzer-sys"].contains(&name) || name.starts_with("quorate-");
+        let is_named = features.lines().any(|line| line.split([' ', '.']).next() == Some(name));
+        assert!(is_exempt || is_named, "add {name} to tests/features/Cargo.toml");
     }
 }
 
@@ -274,6 +351,11 @@ fn read_directory(directory: &Path, below: &str, sources: &mut Vec<Source>) {
     }
 }
 
+/// Returns the directory of `path`, with a trailing slash, if the file is that directory's module.
+fn module_directory(path: &str) -> Option<&str> {
+    path.strip_suffix("mod.rs").or_else(|| path.strip_suffix("lib.rs"))
+}
+
 fn has_extension(name: &str, extension: &str) -> bool {
     Path::new(name).extension().is_some_and(|found| found == extension)
 }
@@ -282,7 +364,7 @@ fn has_extension(name: &str, extension: &str) -> bool {
 fn mark_tests(sources: &mut [Source]) {
     let mut modules = BTreeSet::new();
     for source in sources.iter() {
-        let directory = source.path.strip_suffix("mod.rs").map_or_else(
+        let directory = module_directory(&source.path).map_or_else(
             || source.path.strip_suffix(".rs").map_or(String::new(), |stem| format!("{stem}/")),
             str::to_owned,
         );
@@ -339,9 +421,12 @@ fn layering(sources: &[Source], directory: &str, layers: &[&str]) -> Vec<String>
     let methods = methods_of_layers(sources, directory, &layer_of);
     let mut found = Vec::new();
     for source in sources {
-        let Some(rest) = below(source).filter(|rest| rest != "mod.rs") else { continue };
+        let Some(rest) = below(source).filter(|rest| module_directory(rest) != Some("")) else {
+            continue;
+        };
         let own = layer_of(source);
-        let mut targets = names_after(&source.code, directory);
+        let module = directory.split_once('/').map_or("crate", |(_, module)| module);
+        let mut targets = names_after(&source.code, module);
         if rest.matches('/').count() == 1 && rest.ends_with("/mod.rs") {
             targets.extend(names_after(source.production(), "super"));
         }
@@ -373,7 +458,9 @@ fn exports_of_layers(
     directory: &str,
     layers: &[&str],
 ) -> BTreeMap<String, usize> {
-    let mod_file = sources.iter().find(|source| source.path == format!("{directory}/mod.rs"));
+    let mod_file = sources
+        .iter()
+        .find(|source| module_directory(&source.path) == Some(&format!("{directory}/")));
     let mut exported = BTreeMap::new();
     for statement in mod_file.map_or("", |mod_file| &mod_file.code).split(';') {
         let Some((_, path)) = statement.split_once("pub use ") else { continue };
@@ -445,7 +532,7 @@ fn names_after(code: &str, name: &str) -> Vec<(usize, String)> {
 
 /// Requires that a file imports only from its own directory and from lower layers.
 fn imports(source: &Source) -> Vec<String> {
-    if source.path == "lib.rs" || source.path == "aliases.rs" {
+    if source.path.ends_with("lib.rs") || ["aliases.rs", "facade.rs"].contains(&&*source.path) {
         return Vec::new();
     }
     let directory = source.directory();
@@ -453,9 +540,8 @@ fn imports(source: &Source) -> Vec<String> {
         return vec![source.violation(0, "its directory has no layer: add it to LAYERS")];
     };
     let mut found = Vec::new();
-    for (at, target) in imported(&source.code) {
-        // `generated` checks the reference pages in tests, and `aliases` holds former names.
-        if target == directory || target == "generated" || target == "aliases" {
+    for (at, target) in imported(source) {
+        if target == directory {
             continue;
         }
         match layer_number(&target) {
@@ -464,8 +550,8 @@ fn imports(source: &Source) -> Vec<String> {
                 at,
                 &format!("{directory} (layer {own}) imports {target} (layer {layer_number}); only lower layers are allowed"),
             )),
-            // `lib.rs` exports no other items, so the target is probably misspelled.
-            None => found.push(source.violation(at, &format!("imports {target}, which has no layer"))),
+            // The target is in the same component or in the facade, or is a test crate.
+            None => {}
         }
     }
     found
@@ -475,9 +561,26 @@ fn layer_number(directory: &str) -> Option<u32> {
     LAYERS.iter().find(|(name, _)| *name == directory).map(|(_, layer_number)| *layer_number)
 }
 
-/// Returns the offset and name of each top-level module that `code` refers to.
-fn imported(code: &str) -> Vec<(usize, String)> {
-    ["crate", "quorate"].into_iter().flat_map(|root| names_after(code, root)).collect()
+/// Returns the offset and path of each top-level module of a crate that `source` refers to.
+fn imported(source: &Source) -> Vec<(usize, String)> {
+    let crates: BTreeSet<&str> =
+        LAYERS.iter().filter_map(|(name, _)| name.split('/').next()).collect();
+    let mut found = Vec::new();
+    for name in crates {
+        let root = if name == source.crate_name() {
+            "crate".to_owned()
+        } else {
+            format!("quorate_{name}")
+        };
+        for (at, module) in names_after(&source.code, &root) {
+            let is_component = layer_number(name).is_some();
+            found.push((
+                at,
+                if is_component { name.to_owned() } else { format!("{name}/{module}") },
+            ));
+        }
+    }
+    found
 }
 
 /// Splits an import group into its entries. `group` starts after the opening brace.
@@ -704,70 +807,82 @@ mod checker {
     #[test]
     fn an_import_from_a_higher_layer_is_reported() {
         check(
-            "ring/a.rs",
-            "\nuse crate::store::Disk;\n",
-            &["src/ring/a.rs:3: ring (layer 2) imports"],
+            "base/ring/a.rs",
+            "\nuse quorate_store::Disk;\n",
+            &["src/base/ring/a.rs:3: base/ring (layer 2) imports"],
         );
-        check("net/a.rs", "fn f() { crate::node::start() }", &["imports node (layer 11)"]);
-        check("net/a.rs", "use crate::{types::{Key, Zone}, kv::Face};", &["imports kv (layer 10)"]);
-        check("net/a.rs", "use crate::{\n  codec, // crate::s3\n  blob,\n};", &["imports blob"]);
-        check("cli/a.rs", "use quorate::node::Node;\nuse quorate::main;", &["main, which has no"]);
+        check("network/net/a.rs", "fn f() { quorate_node::start() }", &["imports node (layer 11)"]);
+        check(
+            "network/net/a.rs",
+            "use crate::{net::{Call, Frame}, client::Client};",
+            &["imports network/client (layer 4)"],
+        );
+        check(
+            "network/net/a.rs",
+            "use crate::{\n  net, // crate::http\n  client,\n};",
+            &["imports network/client"],
+        );
     }
 
     #[test]
     fn modules_in_one_layer_may_not_import_each_other() {
-        check("s3/a.rs", "use crate::kv::Face;", &["s3 (layer 10) imports kv (layer 10)"]);
+        check("api/s3/a.rs", "use crate::kv::Face;", &["s3 (layer 10) imports api/kv (layer 10)"]);
         check(
-            "ring/a.rs",
+            "base/ring/a.rs",
             "use crate::causality::Dot;",
-            &["ring (layer 2) imports causality (layer 2)"],
+            &["ring (layer 2) imports base/causality (layer 2)"],
         );
     }
 
     #[test]
     fn imports_from_lower_layers_and_the_same_directory_are_allowed() {
-        check("replication/a.rs", "use crate::{codec::Crc32c, net::Call};", &[]);
-        check("replication/a/b.rs", "use crate::replication::Level;", &[]);
+        check("cluster/tables/a.rs", "use quorate_base::{codec::Crc32c, env::Clock};", &[]);
+        check("cluster/tables/a/b.rs", "use crate::tables::Level;", &[]);
         check("main.rs", "fn main() { quorate::cli::run() }", &[]);
-        check("ring/a.rs", "pub(crate) fn crate_name() {}", &[]);
+        check("base/ring/a.rs", "pub(crate) fn crate_name() {}", &[]);
     }
 
     #[test]
     fn a_dependency_on_a_higher_sublayer_is_reported() {
+        check("catalog/objects/a.rs", "use crate::gc::Queue;", &["to the layer gc"]);
         check(
-            "replication/replica/a.rs",
-            "use crate::replication::quorum::Level;",
+            "cluster/tables/replica/a.rs",
+            "use crate::tables::quorum::Level;",
             &["to the layer quorum"],
         );
-        check("replication/replica/mod.rs", "use super::repair::Hints;", &["to the layer repair"]);
         check(
-            "replication/paxos/a.rs",
-            "use crate::replication::{replica::Row, quorum::Level};",
+            "cluster/tables/replica/mod.rs",
+            "use super::repair::Hints;",
+            &["to the layer repair"],
+        );
+        check(
+            "cluster/tables/paxos/a.rs",
+            "use crate::tables::{replica::Row, quorum::Level};",
             &[],
         );
         check(
-            "replication/shared.rs",
-            "use crate::replication::replica::Row;",
+            "cluster/tables/shared.rs",
+            "use crate::tables::replica::Row;",
             &["to the layer replica"],
         );
         let mut sources = [
             Source::new(
-                "replication/mod.rs",
+                "cluster/tables/mod.rs",
                 "//! Module comment.\npub use quorum::level::{Level, Served};",
             ),
             Source::new(
-                "replication/replica/a.rs",
-                "//! Module comment.\nfn f(level: crate::replication::Level) {}",
+                "cluster/tables/replica/a.rs",
+                "//! Module comment.\nfn f(level: crate::tables::Level) {}",
             ),
             Source::new(
-                "replication/replica/b.rs",
+                "cluster/tables/replica/b.rs",
                 "//! Module comment.\nfn f(a: A) { a.restore().take() }",
             ),
             Source::new(
-                "replication/repair/b.rs",
+                "cluster/tables/repair/b.rs",
                 "//! Module comment.\nfn restore(&self) {} fn take(&self) {}",
             ),
-            Source::new("codec/a.rs", "//! Module comment.\nfn f(a: Option<u8>) { a.take() }"),
+            Source::new("base/codec/a.rs", "//! Module comment.\nfn f(a: Option<u8>) { a.take() }"),
         ];
         mark_tests(&mut sources);
 
@@ -780,33 +895,41 @@ mod checker {
 
     #[test]
     fn comments_and_strings_import_nothing() {
-        check("ring/a.rs", "// [`x`](crate::store::Disk)\n/// crate::node\n", &[]);
-        check("ring/a.rs", "/* crate::s3 /* tokio */ async */", &[]);
-        check("ring/a.rs", "const A: &str = \"crate::s3 \\\" async\";", &[]);
-        check("ring/a.rs", "const A: &str = r#\"crate::s3 \" async\"#;", &[]);
-        check("ring/a.rs", "const A: char = '\"'; use crate::s3::B; // \"", &["imports s3"]);
-        check("ring/a.rs", "fn f<'a>(a: &'a u8) { crate::s3::b('a') }", &["imports s3"]);
+        check("base/ring/a.rs", "// [`x`](crate::env::Clock)\n/// crate::env\n", &[]);
+        check("base/ring/a.rs", "/* crate::env /* tokio */ async */", &[]);
+        check("base/ring/a.rs", "const A: &str = \"crate::env \\\" async\";", &[]);
+        check("base/ring/a.rs", "const A: &str = r#\"crate::env \" async\"#;", &[]);
+        check(
+            "base/ring/a.rs",
+            "const A: char = '\"'; use crate::env::B; // \"",
+            &["imports base/env"],
+        );
+        check(
+            "base/ring/a.rs",
+            "fn f<'a>(a: &'a u8) { crate::env::b('a') }",
+            &["imports base/env"],
+        );
     }
 
     #[test]
     fn a_directory_without_a_layer_is_reported() {
         check("magic/a.rs", "", &["has no layer"]);
-        check("ring/a.rs", "use crate::magic::Wand;", &["imports magic, which has no layer"]);
+        check("base/magic/a.rs", "", &["has no layer"]);
     }
 
     #[test]
     fn async_code_in_a_pure_module_is_reported() {
-        check("ring/a.rs", "async fn f() {}", &["async in a pure module"]);
-        check("codec/a.rs", "use tokio::sync::mpsc;", &["tokio in a pure module"]);
+        check("base/ring/a.rs", "async fn f() {}", &["async in a pure module"]);
+        check("base/codec/a.rs", "use tokio::sync::mpsc;", &["tokio in a pure module"]);
         check("store/a.rs", "async fn f() {}", &[]);
-        check("ring/a.rs", "fn asynchronous() {}", &[]);
+        check("base/ring/a.rs", "fn asynchronous() {}", &[]);
     }
 
     #[test]
     fn only_io_modules_may_open_files_and_sockets() {
         check("blob/a.rs", "fn f() { std::fs::read(p) }", &["std::fs outside the I/O modules"]);
-        check("types/a.rs", "use std::net::{IpAddr, UdpSocket};", &["UdpSocket outside"]);
-        check("net/a.rs", "use std::net::SocketAddr;", &[]);
+        check("base/types/a.rs", "use std::net::{IpAddr, UdpSocket};", &["UdpSocket outside"]);
+        check("network/net/a.rs", "use std::net::SocketAddr;", &[]);
         check("store/os_disk.rs", "use std::fs::File;", &[]);
         check("node/config/load.rs", "use std::fs;", &[]);
         check("blob/a.rs", "#[cfg(test)]\nmod tests {\n    use std::fs;\n}", &[]);
@@ -815,13 +938,13 @@ mod checker {
     #[test]
     fn only_placement_modules_may_query_the_ring() {
         check("node/a.rs", "fn f() { layout.preference_list(p) }", &["preference_list outside"]);
-        check("replication/replica/replica_set.rs", "fn f() { layout.owned_by(node, 3) }", &[]);
+        check("cluster/tables/replica/replica_set.rs", "fn f() { layout.owned_by(node, 3) }", &[]);
     }
 
     #[test]
     fn test_only_files_may_do_io() {
         let mut sources = [
-            Source::new("blob/mod.rs", "//! Module comment.\n#[cfg(test)]\nmod tests;\n"),
+            Source::new("blob/lib.rs", "//! Module comment.\n#[cfg(test)]\nmod tests;\n"),
             Source::new("blob/tests.rs", "//! Module comment.\nuse std::fs;\n"),
             Source::new("blob/tests/deep.rs", "//! Module comment.\nuse std::fs;\n"),
             Source::new("blob/testset.rs", "//! Module comment.\nuse std::fs;\n"),
@@ -836,17 +959,17 @@ mod checker {
 
     #[test]
     fn missing_module_comments_super_chains_and_generic_names_are_reported() {
-        let uncommented = [Source::new("ring/a.rs", "use std::fmt;\n")];
+        let uncommented = [Source::new("base/ring/a.rs", "use std::fmt;\n")];
         assert!(violations(&uncommented)[0].contains("does not start with //!"));
-        check("ring/a.rs", "use super::super::b;", &["super::super"]);
-        check("ring/utils.rs", "", &["generic name"]);
-        check("ring/deep/manager.rs", "", &["generic name"]);
+        check("base/ring/a.rs", "use super::super::b;", &["super::super"]);
+        check("base/ring/utils.rs", "", &["generic name"]);
+        check("base/ring/deep/manager.rs", "", &["generic name"]);
     }
 
     #[test]
     fn a_test_only_file_with_another_name_is_reported() {
         let mut sources = [
-            Source::new("blob/mod.rs", "//! Module comment.\n#[cfg(test)]\nmod trials;\n"),
+            Source::new("blob/lib.rs", "//! Module comment.\n#[cfg(test)]\nmod trials;\n"),
             Source::new("blob/trials.rs", "//! Module comment.\n"),
         ];
         mark_tests(&mut sources);
@@ -860,9 +983,13 @@ mod checker {
     #[test]
     fn only_production_lines_count_towards_the_size_of_a_file() {
         let lines = "fn f() {}\n".repeat(599);
-        check("ring/a.rs", &lines, &[]);
-        check("ring/a.rs", &format!("{lines}fn g() {{}}\n"), &["601 production lines"]);
-        check("ring/a.rs", &format!("{lines}#[cfg(test)]\nmod tests {{\nfn g() {{}}\n}}\n"), &[]);
+        check("base/ring/a.rs", &lines, &[]);
+        check("base/ring/a.rs", &format!("{lines}fn g() {{}}\n"), &["601 production lines"]);
+        check(
+            "base/ring/a.rs",
+            &format!("{lines}#[cfg(test)]\nmod tests {{\nfn g() {{}}\n}}\n"),
+            &[],
+        );
     }
 
     #[test]

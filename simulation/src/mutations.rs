@@ -44,10 +44,21 @@ pub const LIBRARY: &str = "lib";
 /// The name of a test in this workspace.
 #[derive(Clone, Copy, Debug)]
 pub struct TestName {
-    /// The test binary.
+    /// The module of `simulation/tests/`, or [`LIBRARY`].
     pub target: &'static str,
     /// The test's name, including its module path.
     pub name: &'static str,
+}
+
+impl TestName {
+    /// Returns the name that the test has in its executable.
+    #[must_use]
+    pub fn path(&self) -> String {
+        match self.target {
+            LIBRARY => self.name.to_owned(),
+            module => format!("{module}::{}", self.name),
+        }
+    }
 }
 
 /// A single run that tries to detect a bug.

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use quorate_base::env::mutation::Mutation;
 use quorate_simulation::coverage::{MARKS, POINTS};
-use quorate_simulation::mutations::{Detector, LIBRARY, TABLE, TestName};
+use quorate_simulation::mutations::{Detector, LIBRARY, TABLE};
 
 /// Returns the string arguments of all `probe::<call>("…")` calls in the production sources.
 fn literals(call: &str) -> Vec<String> {
@@ -65,26 +65,23 @@ fn every_planted_bug_is_listed_once() {
 #[test]
 fn every_test_named_in_the_mutation_table_exists() {
     for entry in TABLE {
-        let Detector::Test(TestName { target, name }) = entry.finder else { continue };
+        let Detector::Test(test) = entry.finder else { continue };
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let main = format!("tests/{target}/main.rs");
-        let (file, name) = match name.split_once("::") {
-            Some(_) if target == LIBRARY => {
-                let (module, name) = name.rsplit_once("::").unwrap();
-                (format!("../src/{}.rs", module.replace("::", "/")), name)
-            }
-            Some(_) => {
-                let (module, name) = name.rsplit_once("::").unwrap();
-                (format!("tests/{target}/{}.rs", module.replace("::", "/")), name)
-            }
-            None if package.join(&main).exists() => (main, name),
-            None => (format!("tests/{target}.rs"), name),
+        let roots = match test.target {
+            LIBRARY => fs::read_dir(package.join("../src"))
+                .unwrap()
+                .map(|entry| entry.unwrap().path())
+                .collect(),
+            _ => vec![package.join("tests")],
         };
+        let path = test.path().replace("::", "/");
+        let (module, name) = path.rsplit_once('/').unwrap();
         // A `tests` module is either a file of its own or inline in its parent's file.
-        let text = fs::read_to_string(package.join(&file))
-            .or_else(|_| fs::read_to_string(package.join(file.replace("/tests.rs", ".rs"))))
-            .unwrap_or_default();
+        let parent = module.trim_end_matches("/tests");
+        let files = [format!("{module}.rs"), format!("{module}/mod.rs"), format!("{parent}.rs")];
+        let candidates = roots.iter().flat_map(|root| files.iter().map(|file| root.join(file)));
+        let text: String = candidates.flat_map(fs::read_to_string).collect();
 
-        assert!(text.contains(&format!("fn {name}()")), "{name} is not in {file}");
+        assert!(text.contains(&format!("fn {name}()")), "{name} is not in {module}");
     }
 }

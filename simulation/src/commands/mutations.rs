@@ -155,8 +155,8 @@ fn verify_seeds(mutation: Mutation, range: SeedRange) -> anyhow::Result<Detectio
 /// Checks that a test fails with the bug and passes without it.
 fn verify_test(mutation: Mutation, test: TestName) -> anyhow::Result<Detection> {
     let (bug, started) = (mutation.name(), Instant::now());
-    let failed = run_test(test, Some(bug))?.contains(&format!("test {} ... FAILED", test.name));
-    let passes = run_test(test, None)?.contains(&format!("test {} ... ok", test.name));
+    let failed = run_test(test, Some(bug))?.contains(&format!("test {} ... FAILED", test.path()));
+    let passes = run_test(test, None)?.contains(&format!("test {} ... ok", test.path()));
     let elapsed = started.elapsed().as_secs_f64();
     let verdict = match (failed, passes) {
         (true, true) => "fails with the bug and passes without it",
@@ -179,16 +179,16 @@ fn run_test(test: TestName, bug: Option<&str>) -> anyhow::Result<String> {
     command.args(["--features", "quorate-simulation/mutations"]);
     match test.target {
         mutations::LIBRARY => command.arg("--lib"),
-        target => command.args(["--test", target]),
+        _ => command.args(["--test", "simulation"]),
     };
-    command.args(["--", "--exact", test.name]);
+    command.args(["--", "--exact", &test.path()]);
     command.env_remove("QUORATE_PLANT");
     if let Some(bug) = bug {
         command.env("QUORATE_PLANT", bug);
     }
     let output = command.output().context("cannot run cargo")?;
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-    if !stdout.contains(&format!("test {} ... ", test.name)) {
+    if !stdout.contains(&format!("test {} ... ", test.path())) {
         let stderr = String::from_utf8_lossy(&output.stderr);
         bail!("test {} in target {} did not run: {stderr}", test.name, test.target);
     }
