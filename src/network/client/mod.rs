@@ -2,14 +2,16 @@
 //! token, or be anonymous.
 //!
 //! The command-line tools and the network partition tests use this client. Callers interpret the
-//! responses themselves.
+//! responses themselves. A node sends all its requests through [`outbound`] instead.
 //!
 //! # Invariants
 //! 1. A request is sent only once. If the connection fails, the error shows whether the request may
 //!    have reached the server.
 //! 2. A response counts as received only when its entire body has arrived.
 
+mod buffered;
 mod condition;
+mod connection;
 mod endpoint;
 pub mod outbound;
 mod response;
@@ -26,14 +28,15 @@ use http_body::Body;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper_rustls::HttpsConnector;
+use hyper_util::client::legacy::Client as Connections;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::client::legacy::{Client as Connections, Error as Failure};
 use hyper_util::rt::TokioExecutor;
 
 use crate::signature::percent;
 use quorate_base::env::{Clock, timeout_at};
 
 pub use crate::signature::{Credentials, Signer};
+pub use buffered::BufferedOutbound;
 pub use condition::{Condition, KvPrecondition};
 pub use endpoint::Endpoint;
 pub use response::{HttpResponse, TransportError, elements};
@@ -64,6 +67,20 @@ pub struct ClientRequest<B = Full<Bytes>> {
     pub headers: Vec<(&'static str, String)>,
     /// Request body.
     pub body: B,
+}
+
+impl<B> ClientRequest<B> {
+    /// Builds the request with the absolute URI and the `Host` header of `endpoint`.
+    fn into_http(self, endpoint: &Endpoint) -> Result<Request<B>, TransportError> {
+        let mut request = Request::builder()
+            .method(self.method)
+            .uri(format!("{endpoint}{}", self.target))
+            .header(header::HOST, endpoint.host());
+        for (name, value) in self.headers {
+            request = request.header(name, value);
+        }
+        request.body(self.body).map_err(|error| TransportError::Odd(error.to_string()))
+    }
 }
 
 /// Percent-encodes `text` for use as one path segment or query component.
@@ -114,7 +131,7 @@ where
         let connections = Connections::builder(TokioExecutor::new())
             .retry_canceled_requests(false)
             .pool_idle_timeout(POOL_IDLE_TIMEOUT)
-            .build(trust::connector(trust)?);
+            .build(connection::connector(HttpConnector::new(), trust.tls_config()?));
         Ok(Self { connections, authorization, clock, timeout })
     }
 
@@ -152,33 +169,22 @@ where
         call: ClientRequest<B>,
     ) -> Result<Response<Incoming>, TransportError> {
         let request = self.request(endpoint, call)?;
-        self.connections.request(request).await.map_err(|error: Failure| match error.is_connect() {
-            true => TransportError::Unreached(response::root_cause(&error)),
-            false => TransportError::BrokenOff(response::root_cause(&error)),
-        })
+        self.connections.request(request).await.map_err(connection::transport_error)
     }
 
     fn request(
         &self,
         endpoint: &Endpoint,
-        call: ClientRequest<B>,
+        mut call: ClientRequest<B>,
     ) -> Result<Request<B>, TransportError> {
-        let invalid_request = |error: &dyn Error| TransportError::Odd(error.to_string());
-        let mut request = Request::builder()
-            .method(call.method)
-            .uri(format!("{endpoint}{}", call.target))
-            .header(header::HOST, endpoint.host());
-        for (name, value) in call.headers {
-            request = request.header(name, value);
-        }
         if let Authorization::Token(token) = &self.authorization {
-            request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+            call.headers.push(("authorization", format!("Bearer {token}")));
         }
-        let request = request.body(call.body).map_err(|error| invalid_request(&error))?;
+        let request = call.into_http(endpoint)?;
         match &self.authorization {
-            Authorization::Signature(signer) => {
-                signer.sign(request, self.clock.wall()).map_err(|error| invalid_request(&error))
-            }
+            Authorization::Signature(signer) => signer
+                .sign(request, self.clock.wall())
+                .map_err(|error| TransportError::Odd(error.to_string())),
             Authorization::Nobody | Authorization::Token(_) => Ok(request),
         }
     }

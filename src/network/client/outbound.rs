@@ -28,7 +28,7 @@ use http::{Request, Response, Version};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full, StreamBody};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client as Connections;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
@@ -39,6 +39,7 @@ use rustls::{ClientConfig, RootCertStore};
 
 use quorate_base::env::{Clock, Monotonic, timeout_at};
 
+use super::connection::{connector, transport_error};
 use super::response::{TransportError, root_cause};
 use super::trust::Trust;
 
@@ -173,7 +174,8 @@ impl Connector for HyperConnector {
         if let Some(pool) = self.pools.lock().get(name) {
             return Ok(Arc::clone(pool));
         }
-        let pool = Arc::new(HyperOutbound::new(tls_config(ca_pem)?, Arc::clone(&self.clock)));
+        let (tls, clock) = (tls_config(ca_pem)?, Arc::clone(&self.clock));
+        let pool = Arc::new(HyperOutbound::new(tls, Some(CONNECT_TIMEOUT), clock));
         let mut pools = self.pools.lock();
         if pools.len() >= POOLS_MAX {
             pools.clear();
@@ -209,26 +211,27 @@ pub fn tls_config(ca_pem: Option<&str>) -> Result<ClientConfig, InvalidCa> {
 }
 
 /// Connection pool for one trust policy.
-struct HyperOutbound {
+pub(super) struct HyperOutbound {
     connections: Connections<HttpsConnector<HttpConnector>, OutboundBody>,
     clock: Arc<dyn Clock>,
 }
 
 impl HyperOutbound {
-    fn new(tls: ClientConfig, clock: Arc<dyn Clock>) -> Self {
-        let mut plain = HttpConnector::new();
-        plain.set_nodelay(true);
-        plain.enforce_http(false);
-        plain.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        plain.set_keepalive(Some(KEEPALIVE));
-        let builder = HttpsConnectorBuilder::new().with_tls_config(tls);
+    pub(super) fn new(
+        tls: ClientConfig,
+        connect_timeout: Option<Duration>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        let mut tcp = HttpConnector::new();
+        tcp.set_connect_timeout(connect_timeout);
+        tcp.set_keepalive(Some(KEEPALIVE));
         let connections = Connections::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(POOL_IDLE_TIMEOUT)
             .pool_max_idle_per_host(POOL_IDLE_MAX)
             // hyper retries only a request of which it has written nothing.
             .retry_canceled_requests(true)
-            .build(builder.https_or_http().enable_http1().wrap_connector(plain));
+            .build(connector(tcp, tls));
         Self { connections, clock }
     }
 }
@@ -257,10 +260,7 @@ impl Outbound for HyperOutbound {
                 None => return Err(TransportError::TooLate(limit)),
             }
         };
-        let response = response.map_err(|error| match error.is_connect() {
-            true => TransportError::Unreached(root_cause(&error)),
-            false => TransportError::BrokenOff(root_cause(&error)),
-        })?;
+        let response = response.map_err(transport_error)?;
         Ok(response.map(|body| {
             Download { body: boxed_body(body), progress, limit, timer: None }.boxed_unsync()
         }))

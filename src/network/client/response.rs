@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 
 /// Maximum size in bytes of a buffered response body.
-const MAX_BODY_BYTES: usize = 64 << 20;
+pub(super) const MAX_BODY_BYTES: usize = 64 << 20;
 
 /// Reason why a request got no complete response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

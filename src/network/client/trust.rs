@@ -4,8 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use hyper_rustls::{ConfigBuilderExt as _, HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_rustls::ConfigBuilderExt as _;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
@@ -63,15 +62,6 @@ impl Trust {
         };
         Ok(builder.with_no_client_auth())
     }
-}
-
-/// Builds a connector for both HTTP and HTTPS.
-pub(super) fn connector(trust: &Trust) -> Result<HttpsConnector<HttpConnector>, TrustError> {
-    let mut plain = HttpConnector::new();
-    plain.set_nodelay(true);
-    plain.enforce_http(false);
-    let builder = HttpsConnectorBuilder::new().with_tls_config(trust.tls_config()?);
-    Ok(builder.https_or_http().enable_http1().wrap_connector(plain))
 }
 
 fn load_roots(file: &Path) -> Result<RootCertStore, TrustError> {

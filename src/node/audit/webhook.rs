@@ -13,7 +13,7 @@ use http_body_util::Full;
 use crate::config::Audit;
 use quorate_access::audit::{Sink, SinkError};
 use quorate_base::env::Clock;
-use quorate_network::client::{Authorization, Client, ClientRequest, Endpoint, Trust};
+use quorate_network::client::{BufferedOutbound, ClientRequest, Endpoint, Trust};
 
 /// Timeout for one request.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,7 +25,7 @@ const REJECTIONS: [StatusCode; 3] =
 
 /// The sink for `audit.webhook_url`.
 pub(super) struct WebhookSink {
-    client: Client,
+    client: BufferedOutbound,
     endpoint: Endpoint,
     /// The path and query of the URL.
     target: String,
@@ -45,7 +45,7 @@ impl WebhookSink {
             None if endpoint.is_encrypted() => Trust::System,
             None => Trust::Nobody,
         };
-        let client = Client::new(Authorization::Nobody, &trust, clock, TIMEOUT).context(
+        let client = BufferedOutbound::new(&trust, clock, TIMEOUT).context(
             "cannot load the certificates for the audit webhook; check audit.webhook_ca_file",
         )?;
         let content_type = match audit.webhook_batch_size {
@@ -79,7 +79,7 @@ impl Sink for WebhookSink {
             body: Full::new(batch),
         };
         let endpoint = &self.endpoint;
-        let status = match self.client.ask(endpoint, request).await {
+        let status = match self.client.send(endpoint, request).await {
             Ok(response) if response.status.is_success() => return Ok(()),
             Ok(response) => response.status,
             Err(error) => return Err(SinkError::Unavailable(format!("{endpoint}: {error}"))),

@@ -7,13 +7,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, StatusCode, Uri};
-use http_body_util::{BodyExt as _, Limited};
 
 use crate::config::OidcIssuer;
 use crate::start::NodeEnvironment;
 use quorate_access::identity_providers::oidc::{FetchError, Fetcher, Origin, TokenRequest};
-use quorate_base::env::{Clock, Tasks, blocking, deadline_in, timeout_at};
-use quorate_network::client::{Authorization, Client, ClientRequest, Endpoint, Trust, TrustError};
+use quorate_base::env::{Tasks, blocking};
+use quorate_network::client::{BufferedOutbound, ClientRequest, Endpoint, Trust, TrustError};
 
 /// Timeout for one request, including its response body.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,10 +21,9 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// The production implementation of [`Fetcher`].
 pub(super) struct HttpFetcher {
-    client: Client,
+    client: BufferedOutbound,
     /// The file with the bearer token. It is read for every request, because Kubernetes rotates it.
     token_file: Option<PathBuf>,
-    clock: Arc<dyn Clock>,
     tasks: Arc<dyn Tasks>,
 }
 
@@ -44,8 +42,8 @@ impl HttpFetcher {
         environment: &NodeEnvironment,
     ) -> Result<Self, TrustError> {
         let (clock, tasks) = (Arc::clone(&environment.clock), Arc::clone(&environment.tasks));
-        let client = Client::new(Authorization::Nobody, trust, Arc::clone(&clock), TIMEOUT)?;
-        Ok(Self { client, token_file: issuer.token_file.clone(), clock, tasks })
+        let client = BufferedOutbound::new(trust, clock, TIMEOUT)?.with_body_limit(BODY_BYTES_MAX);
+        Ok(Self { client, token_file: issuer.token_file.clone(), tasks })
     }
 
     /// Returns the certificates to trust for an issuer. The system's certificates are loaded only
@@ -67,16 +65,9 @@ impl HttpFetcher {
     ) -> Result<(StatusCode, Bytes), FetchError> {
         let invalid = || FetchError("the address is not a valid URL".to_owned());
         let (endpoint, target) = split_url(url).ok_or_else(invalid)?;
-        let exchange = Box::pin(async {
-            let response = self.client.send(&endpoint, ClientRequest { target, ..request }).await;
-            let (parts, body) = response.map_err(|it| FetchError(it.to_string()))?.into_parts();
-            match Limited::new(body, BODY_BYTES_MAX).collect().await {
-                Ok(body) => Ok((parts.status, body.to_bytes())),
-                Err(error) => Err(FetchError(format!("incomplete response: {error}"))),
-            }
-        });
-        let response = timeout_at(&*self.clock, deadline_in(&*self.clock, TIMEOUT), exchange).await;
-        response.unwrap_or_else(|| Err(FetchError(format!("no response within {TIMEOUT:?}"))))
+        let response = self.client.send(&endpoint, ClientRequest { target, ..request }).await;
+        let response = response.map_err(|error| FetchError(error.to_string()))?;
+        Ok((response.status, response.body))
     }
 }
 

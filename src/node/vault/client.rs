@@ -18,7 +18,7 @@ use crate::start::Node;
 use quorate_base::env::{NextStep, Step, Worker, log, metrics};
 use quorate_catalog::{KeyManagementService, KmsError};
 use quorate_network::client::{
-    Authorization, Client, ClientRequest, Endpoint, HttpResponse, TransportError, Trust,
+    BufferedOutbound, ClientRequest, Endpoint, HttpResponse, TransportError, Trust,
     encode_component,
 };
 use quorate_registry::KeyName;
@@ -54,7 +54,7 @@ static TOKEN_TTL: LazyLock<IntGauge> = LazyLock::new(|| {
 
 /// This node's connection to Vault.
 pub(crate) struct VaultClient {
-    client: Client,
+    client: BufferedOutbound,
     endpoint: Endpoint,
     mount: String,
     token: VaultToken,
@@ -118,7 +118,7 @@ impl VaultClient {
         };
         let (clock, tasks) = (&node.environment().clock, Arc::clone(&node.environment().tasks));
         Ok(Some(Arc::new(Self {
-            client: Client::new(Authorization::Nobody, &trust, Arc::clone(clock), TIMEOUT)?,
+            client: BufferedOutbound::new(&trust, Arc::clone(clock), TIMEOUT)?,
             endpoint,
             mount: vault.mount.trim_matches('/').to_owned(),
             token: VaultToken::new(token.clone(), vault.token_file.clone(), tasks),
@@ -134,7 +134,7 @@ impl VaultClient {
             headers: vec![("x-vault-token", token.to_owned())],
             body: bytes::Bytes::from(body.map(Value::to_string).unwrap_or_default()).into(),
         };
-        match self.client.ask(&self.endpoint, request).await {
+        match self.client.send(&self.endpoint, request).await {
             Ok(HttpResponse { status: StatusCode::OK, body, .. }) => serde_json::from_slice(&body)
                 .map_err(|_| KmsError::Unavailable("the response is not JSON".to_owned())),
             Ok(response) => Err(classify(path, response.status, &response.body)),
