@@ -1,7 +1,11 @@
 //! An LDAPv3 connection (RFC 4511) with the three operations that a sign-in needs: StartTLS, simple
 //! bind, and a search that returns only distinguished names.
 //!
-//! The `ldap3` crate is not used, because it depends on the ICU libraries through `url`.
+//! The `ldap3` crate (0.12.1) is not used, because a faulty server could crash the node:
+//! - Its decoder buffers a message of any declared length, and queues search results without limit.
+//! - Its BER parser, `lber` 0.5.1, recurses without a depth limit, so it can overflow the stack.
+//! - It panics on malformed responses, such as an empty sequence or a diagnostic message that is
+//!   not UTF-8.
 
 use std::io;
 
