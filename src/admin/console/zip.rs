@@ -3,6 +3,11 @@
 //! Entries are stored without compression, so the caller sends their data unchanged between
 //! [`ZipWriter::begin_entry`] and [`ZipWriter::end_entry`]. Each checksum follows its data in a data
 //! descriptor. ZIP64 fields appear only where a size, an offset or the entry count requires them.
+//!
+//! The streaming writer of the `zip` crate is not used. Version 6.0.0 cannot finish an entry of
+//! 4 GiB or more, even with `large_file(true)`. Version 8.6.0 can, but its `add_directory` announces
+//! a data descriptor without writing one, and its local ZIP64 headers contain sizes of zero instead
+//! of the marker `0xFFFFFFFF` that refers a reader to the ZIP64 field.
 
 use bytes::{BufMut as _, Bytes};
 use crc_fast::{CrcAlgorithm, Digest};
