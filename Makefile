@@ -16,6 +16,7 @@ E2E_ARGS ?=
 SIMULATION_ARGS ?=
 FEATURES ?=
 TEST_ARGS ?=
+PACKAGE ?=
 MUTATIONS_ARGS ?=
 ONLY ?=
 BENCH_ARGS ?= mixed --bucket bench --duration 10s
@@ -32,9 +33,11 @@ BUILD := eval "$$(scripts/prebuilt-rocksdb.sh)" && $(QUICK)
 export CARGO_TARGET_DIR ?= $(CURDIR)/target
 RELEASE := $(CARGO_TARGET_DIR)/ship
 export QUORATE_BIN := $(CARGO_TARGET_DIR)/release/quorate
+# quorate-features gives a single package the same dependency features as the workspace, so that nothing is rebuilt.
+PACKAGES := $(if $(PACKAGE),--package quorate-features --package $(patsubst quorate-cli,quorate,quorate-$(PACKAGE)),--workspace)
 CLUSTER := scripts/local-cluster.sh
 
-.PHONY: help deps build programs release test check fmt-check lint deny clippy doc reference fix \
+.PHONY: help deps build programs release test test-all check fmt-check lint deny clippy doc reference fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	sites sites-stop sites-clean site-kill site-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
@@ -62,8 +65,13 @@ release: deps ## Build the release binary with LTO, profile-guided optimisation 
 		install -D "$(RELEASE)/$$host/release/quorate" $(RELEASE)/release/quorate
 	@echo "$(RELEASE)/release/quorate"
 
-test: deps ## Run all Rust tests, or a selection (TEST_ARGS="--lib s3::request::router")
-	@$(BUILD) test --release --locked --workspace $(FEATURES) $(TEST_ARGS)
+test: deps ## Run all Rust tests, or a selection (PACKAGE=api TEST_ARGS="--lib s3::request::router")
+	@$(BUILD) test --release --locked $(PACKAGES) $(FEATURES) $(TEST_ARGS)
+
+test-all: ## Run every test that needs no release package: CI with all slow tests, all fault mixes and the installation (hours)
+	$(MAKE) check simulation mutations
+	$(MAKE) e2e E2E_ARGS="--suite all"
+	$(MAKE) jepsen-slice jepsen install-test
 
 check: fmt-check lint deny clippy doc test ## Run the format check, all lints, the rustdoc check and all Rust tests
 
@@ -82,7 +90,8 @@ clippy: deps ## Lint the Rust code
 		$(CARGO) clippy --config config/quick.toml --release --locked --workspace --all-targets -- -D warnings
 
 doc: deps ## Build the Rust documentation and fail on warnings
-	@export RUSTDOCFLAGS="-D warnings" && $(BUILD) doc --release --locked --no-deps --document-private-items
+	@export RUSTDOCFLAGS="-D warnings" && $(BUILD) doc --release --locked --workspace --exclude quorate-simulation --exclude quorate-jepsen \
+		--no-deps --document-private-items
 
 reference: deps ## Regenerate docs/reference/ and the OpenAPI documents from the code
 	@export QUORATE_UPDATE_REFERENCE=1 && $(BUILD) test --release --locked --workspace $(FEATURES) --lib is_up_to_date
@@ -177,16 +186,8 @@ benchmark-tenants: release ## Measure a tenant's latency beside a flood, with an
 e2e: build ## Run the end-to-end tests with real S3 clients (E2E_ARGS="test_listing.py")
 	tests/e2e/run.sh $(E2E_ARGS)
 
-upgrade-test: build ## Test rolling upgrades under load from commits 7b597d4 and e5f7cb7
-	@eval "$$(scripts/prebuilt-rocksdb.sh)" && export CARGO="$(QUICK)" && \
-		tests/e2e/former.sh $(CARGO_TARGET_DIR)/former 7b597d4 && \
-		tests/e2e/former.sh $(CARGO_TARGET_DIR)/former-e5f7cb7 e5f7cb7
-	QUORATE_FORMER_BIN=$(CARGO_TARGET_DIR)/former/release/quorate \
-		QUORATE_E5F7CB7_BIN=$(CARGO_TARGET_DIR)/former-e5f7cb7/release/quorate \
-		tests/e2e/run.sh test_upgrade.py test_upgrade_e5f7cb7.py test_upgrade_s3.py test_upgrade_scaling.py \
-		test_identities.py::test_a_node_of_an_older_release_never_accepts_a_user \
-		test_packing.py::test_attached_bodies_of_an_older_release_are_packed_and_that_release_rejects_them \
-		test_secret_rotation.py::test_a_node_with_two_secrets_works_with_nodes_of_an_older_release
+upgrade-test: build ## Test rolling upgrades under load from commits 7b597d4, e5f7cb7 and 0e08512
+	tests/e2e/run.sh -m upgrade $(E2E_ARGS)
 
 install-test: deps ## Install HEAD with cargo and store an object with it (PROGRAM=FILE tests that binary instead)
 	@eval "$$(scripts/prebuilt-rocksdb.sh)" && tests/installed.sh $(PROGRAM)
@@ -203,7 +204,7 @@ mutations: deps ## Check that the tests detect every planted bug (MUTATIONS_ARGS
 	$(if $(FEATURES),,rm -f "$(QUORATE_BIN)")
 
 fuzz: deps ## Fuzz the parsers with mutated input (FOR=30 seconds per target)
-	@export FUZZ_SECONDS=$(FOR) && $(BUILD) test --release --locked --lib fuzz:: -- --nocapture
+	@export FUZZ_SECONDS=$(FOR) && $(BUILD) test --release --locked --workspace $(FEATURES) --lib fuzz:: -- --nocapture
 
 fuzz-guided: deps ## Fuzz the parsers with coverage guidance (FOR=30 seconds per target, ONLY=name filter)
 	@eval "$$(scripts/prebuilt-rocksdb.sh)" && CARGO="$(QUICK)" tests/fuzz/guided.sh $(FOR) $(ONLY)

@@ -26,21 +26,29 @@ exec "$@" -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
 WRAPPER
 chmod +x "$wrapper"
 read -ra cargo <<<"${CARGO:-cargo}"
-program=$(RUSTC_WORKSPACE_WRAPPER=$wrapper "${cargo[@]}" test --no-run --release --locked \
-    --package quorate --lib --features guided-fuzzing --message-format=json-render-diagnostics |
-    sed -n 's/^{"reason":"compiler-artifact".*"name":"quorate".*"executable":"\([^"]*\)".*/\1/p')
+packages=(--package quorate --package quorate-features)
+for manifest in $(grep -l '^quorate-fuzz' src/*/Cargo.toml); do
+    packages+=(--package "quorate-$(basename "$(dirname "$manifest")")")
+done
+programs=$(RUSTC_WORKSPACE_WRAPPER=$wrapper "${cargo[@]}" test --no-run --release --locked \
+    "${packages[@]}" \
+    --lib --features quorate/guided-fuzzing --message-format=json-render-diagnostics |
+    sed -n 's/^{"reason":"compiler-artifact".*"executable":"\([^"]*\)".*/\1/p')
 
 export FUZZ_FOLDER=$folder FUZZ_SECONDS=$seconds
-"$program" fuzz:: --nocapture --skip fuzz::a_reader | sed -n 's/.*target \([^ ]*\) \([^ ]*\)$/\1 \2/p' |
-    grep -F -- "$wanted" | sort >"$folder/targets"
+while read -r program; do
+    "$program" fuzz:: --nocapture | sed -n 's/.*target \([^ ]*\) \([^ ]*\)$/\1 \2/p' |
+        { grep -F -- "$wanted" || true; } | sed "s|^|\"$program\" |"
+done <<<"$programs" | sort >"$folder/targets"
+[[ -s $folder/targets ]] || { echo "no fuzz target matches '$wanted'" >&2; exit 1; }
 echo "$(wc -l <"$folder/targets") targets, $seconds s each"
 
 # shellcheck disable=SC2016
-xargs -a "$folder/targets" -P "$(nproc)" -n 2 bash -c '
+xargs -a "$folder/targets" -P "$(nproc)" -n 3 bash -c '
     FUZZ_TARGET=$1 "$0" --exact "$2" --nocapture --test-threads 1 >"$FUZZ_FOLDER/$1.log" 2>&1 &&
         said=passed || said="FOUND SOMETHING"
     done=$(sed -n "s/^stat::number_of_executed_units: *//p" "$FUZZ_FOLDER/$1.log")
     reached=$(sed -n "s/.* cov: \([0-9]*\) .*/\1/p" "$FUZZ_FOLDER/$1.log" | tail -n 1)
     echo "$1: $said, ${done:-?} inputs, ${reached:-?} edges"
     [[ $said == passed ]]
-' "$program"
+'

@@ -14,7 +14,7 @@
 //!    have the same partitions.
 //!
 //! The rules that each node follows when it activates such a layout are in
-//! `replication/replica/inheritance.rs`.
+//! `cluster/tables/replica/inheritance.rs`.
 
 use bytes::Bytes;
 

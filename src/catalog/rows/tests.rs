@@ -276,7 +276,7 @@ macro_rules! kept {
     };
 }
 
-/// The fixtures that `tests/upgrade.rs` retains permanently.
+/// The fixtures that `tests/compatibility/formats.rs` retains permanently.
 const FIXTURES: [(&str, &str); 11] = [
     kept!("object-tombstone"),
     kept!("object-inline"),
