@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use http::request::Builder;
 
+use super::authenticated::{Authenticated, Payload, SigningCredential};
 use super::canonical::EMPTY_SHA256;
 use super::credential_scope::signed_region;
 use super::dates;
 use super::error::AuthError;
 use super::request_parts::RequestParts;
 use super::signature::{ChunkVerifier, SigningKey};
-use super::verify::{Authenticated, Authenticator, Payload, SigningCredential};
+use super::verify::Authenticator;
 
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY";
 const HOST: &str = "examplebucket.s3.amazonaws.com";

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use super::dates;
+
 macro_rules! codes {
     ($($name:ident $text:literal $message:literal;)*) => {
         /// The error code for a malformed request or an invalid signature.
@@ -111,3 +113,10 @@ impl fmt::Display for AuthError {
 }
 
 impl std::error::Error for AuthError {}
+
+/// Returns the `AccessDenied` error for an expired presigned URL.
+pub(super) fn expired(end: i64, now: i64) -> AuthError {
+    AuthError::with(AuthCode::AccessDenied, "Request has expired")
+        .detail("Expires", dates::basic(end).unwrap_or_default())
+        .detail("ServerTime", dates::basic(now).unwrap_or_default())
+}

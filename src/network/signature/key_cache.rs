@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
+use super::authenticated::SigningCredential;
 use super::signature::SigningKey;
-use super::verify::SigningCredential;
 
 /// Maximum number of cached keys. The cache is cleared when it is full.
 const KEYS_MAX: usize = 1024;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use super::authenticated::SigningCredential;
 use super::error::{AuthCode, AuthError};
 use super::request_parts::RequestParts;
-use super::verify::SigningCredential;
 
 /// The header, query parameter or form field that carries a session token.
 pub(super) const TOKEN_NAME: &str = "x-amz-security-token";

@@ -9,6 +9,7 @@
 //! 2. Signatures are compared in constant time. Secrets and derived keys are never printed.
 //! 3. The cache of derived keys is bounded, and only verified requests add entries to it.
 
+mod authenticated;
 mod canonical;
 mod credential_scope;
 pub mod dates;
@@ -26,6 +27,7 @@ mod signer;
 mod unsigned;
 mod verify;
 
+pub use authenticated::{Authenticated, Payload, SigningCredential};
 pub use credential_scope::signed_region;
 pub use error::{AuthCode, AuthError};
 pub use host::{bucket_domain_splits, bucket_of_host, is_root_domain, normalize_host};
@@ -36,7 +38,7 @@ pub use signature::ChunkVerifier;
 pub use signature::SigningKey;
 pub use signer::{Credentials, Signer};
 pub use unsigned::unsigned_payload;
-pub use verify::{Authenticated, Authenticator, Payload, SigningCredential};
+pub use verify::Authenticator;
 
 #[cfg(test)]
 mod aws_examples_tests;

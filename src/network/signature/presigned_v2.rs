@@ -15,12 +15,12 @@ use base64::engine::general_purpose::STANDARD;
 use http::{HeaderName, HeaderValue};
 use ring::hmac;
 
+use super::authenticated::{Authenticated, Payload, SigningCredential};
 use super::canonical::signed_text;
-use super::error::{AuthCode, AuthError};
+use super::error::{AuthCode, AuthError, expired};
 use super::lookup::{KeyLookup, session_token};
 use super::percent;
 use super::request_parts::RequestParts;
-use super::verify::{Authenticated, Payload, SigningCredential, expired};
 
 /// The query parameters that Version 2 signs, in sorted order. The list has every parameter that
 /// selects an operation or its target. Some clients sign fewer parameters. A URL from such a client

@@ -7,10 +7,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ring::hmac;
 
+use super::authenticated::SigningCredential;
 use super::credential_scope::{ALGORITHM, S3_SERVICE, Scope};
 use super::error::{AuthCode, AuthError};
 use super::lookup::{KeyLookup, TOKEN_NAME};
-use super::verify::{Authenticator, SigningCredential};
+use super::verify::Authenticator;
 
 impl Authenticator {
     /// Verifies the signature of `policy`, the raw value of the form's policy field, and returns

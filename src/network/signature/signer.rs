@@ -6,6 +6,7 @@ use http::{HeaderValue, Request, header};
 
 use quorate_base::env::UnixMillis;
 
+use super::authenticated::SigningCredential;
 use super::canonical::{self, HeaderTransit};
 use super::credential_scope::ALGORITHM;
 use super::dates;
@@ -13,7 +14,6 @@ use super::error::{AuthCode, AuthError};
 use super::key_cache::KeyCache;
 use super::percent;
 use super::request_parts::RequestParts;
-use super::verify::SigningCredential;
 
 /// Placeholder for the payload hash. Hashing the body would cost a client more than the rest of the
 /// request.

@@ -2,9 +2,9 @@
 
 use http::header;
 
+use super::authenticated::Payload;
 use super::error::{AuthCode, AuthError};
 use super::request_parts::RequestParts;
-use super::verify::Payload;
 
 /// Query parameters that belong to a Version 2 or Version 4 signature.
 const SIGNATURE_PARAMETERS: [&str; 7] = [

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use http::header;
 
+use super::authenticated::{Authenticated, Payload, SigningCredential};
 use super::canonical::{self, HeaderTransit};
 use super::credential_scope::{ALGORITHM, S3_SERVICE, Scope, SignatureFields};
 use super::dates;
-use super::error::{AuthCode, AuthError};
+use super::error::{AuthCode, AuthError, expired};
 use super::key_cache::KeyCache;
 use super::lookup::{KeyLookup, session_token};
 use super::presigned_v2;
@@ -18,42 +19,6 @@ use super::signature::{ChunkVerifier, SigningKey};
 pub(super) const SKEW_SECONDS_MAX: i64 = 15 * 60;
 /// Maximum lifetime of a presigned URL (one week).
 pub(super) const EXPIRES_SECONDS_MAX: i64 = 7 * 86_400;
-
-/// The framing of a request body and the way in which its integrity is verified.
-pub enum Payload {
-    /// A plain body that must match this SHA-256.
-    Signed([u8; 32]),
-    /// A plain body without a hash.
-    Unsigned,
-    /// A body in `aws-chunked` encoding.
-    Chunked {
-        /// Verifier for the chunk signatures, or `None` if the chunks are unsigned.
-        signer: Option<Box<ChunkVerifier>>,
-        /// Whether trailers follow the last chunk.
-        trailers: bool,
-    },
-}
-
-/// The parts of a credential that are needed to compute signatures.
-pub trait SigningCredential {
-    /// Returns the access key ID.
-    fn access_key_id(&self) -> &str;
-
-    /// Returns the secret access key.
-    fn secret_access_key(&self) -> &str;
-    /// Returns whether the credential belongs to a session.
-    fn is_temporary(&self) -> bool {
-        false
-    }
-}
-
-/// The result of a successful signature verification.
-pub struct Authenticated<C> {
-    /// The credential that signed the request.
-    pub credential: Arc<C>,
-    /// The payload framing and hash that the signature covers.
-    pub payload: Payload,
-}
 
 /// Signature verifier. The caller supplies the credential lookup with each request.
 pub struct Authenticator {
@@ -304,13 +269,6 @@ pub(super) fn check_expiry(
         return Err(expired(begin + expires, now));
     }
     Ok(())
-}
-
-/// Returns the `AccessDenied` error for an expired presigned URL.
-pub(super) fn expired(end: i64, now: i64) -> AuthError {
-    AuthError::with(AuthCode::AccessDenied, "Request has expired")
-        .detail("Expires", dates::basic(end).unwrap_or_default())
-        .detail("ServerTime", dates::basic(now).unwrap_or_default())
 }
 
 fn payload(hash: &str, signer: impl FnOnce() -> ChunkVerifier) -> Result<Payload, AuthError> {
