@@ -172,7 +172,7 @@ impl Registry {
         &self,
         name: &str,
         existing: Option<&CredentialRow>,
-        change: &mut impl FnMut(&mut Option<T>) -> Result<R, E>,
+        change: &mut dyn FnMut(&mut Option<T>) -> Result<R, E>,
     ) -> Result<(Option<CredentialRow>, R), E> {
         let (id, live) = (format!("{ROW_PREFIX}{name}"), existing.filter(|row| !row.deleted));
         let text = live.map(|row| self.cache.secrets().open(&id, &row.sealed_secret).ok());

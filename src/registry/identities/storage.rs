@@ -189,7 +189,7 @@ impl Registry {
         &self,
         owner: &OwnerId,
         existing: Option<&CredentialRow>,
-        change: &mut impl FnMut(&mut AccountEdit<'_>) -> Result<T, IamError>,
+        change: &mut dyn FnMut(&mut AccountEdit<'_>) -> Result<T, IamError>,
     ) -> Result<(CredentialRow, T), IamError> {
         let root = self.credential_of(owner).ok_or_else(|| missing_account(owner))?;
         let mut account = self.cache.open_account(owner, existing)?;
