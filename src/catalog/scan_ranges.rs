@@ -8,7 +8,6 @@ use bytes::Bytes;
 
 use quorate_base::ring::{Layout, ShardSegment};
 use quorate_base::types::NodeId;
-use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::ReplicaSet;
 use quorate_registry::{BucketRecord, shards};
 
@@ -33,8 +32,7 @@ impl Catalog {
         bucket: &BucketRecord,
         segment: &ShardSegment,
     ) -> Vec<NodeId> {
-        let (me, peers) = (self.coordinator.context().node, self.coordinator.peers());
-        let is_up = |node: &NodeId| *node == me || peers.liveness(*node) == Liveness::Up;
+        let is_up = |node: &NodeId| self.coordinator.is_live(*node);
         let replica_set = ReplicaSet::of(layout, segment.partition);
         replica_set.owners(usize::from(bucket.n)).iter().copied().filter(is_up).collect()
     }

@@ -16,7 +16,7 @@ use quorate_base::reconfiguration::{MoveProgress, ReplicaAssignments};
 use quorate_base::ring::{Epoch, Layout, LayoutVersion, Partition, Reassignment};
 use quorate_base::types::NodeId;
 use quorate_blob::Blobs;
-use quorate_cluster::membership::{Liveness, Membership};
+use quorate_cluster::membership::Membership;
 use quorate_cluster::tables::{Coordinator, Hints, METADATA_PARTITION, Repair};
 use quorate_network::net::{HandlerError, Message, ServiceId};
 use quorate_registry::Registry;
@@ -169,7 +169,7 @@ impl Topology {
     }
 
     pub(super) fn is_up(&self, node: NodeId) -> bool {
-        node == self.me() || self.coordinator.peers().liveness(node) == Liveness::Up
+        self.coordinator.is_live(node)
     }
 
     /// Returns false if a member's disk is known to reject writes.

@@ -186,8 +186,7 @@ impl Topology {
     /// Returns whether this node is the first live replica of a segment.
     fn leads(&self, layout: &Layout, segment: &ShardSegment, n: u8) -> bool {
         let replica_set = ReplicaSet::of(layout, segment.partition);
-        replica_set.owners(usize::from(n)).iter().find(|node| self.is_up(**node))
-            == Some(&self.me())
+        self.coordinator.first_live(replica_set.owners(usize::from(n))) == Some(self.me())
     }
 
     /// Returns the segments that this node leads, with their sizes in bytes.

@@ -86,13 +86,8 @@ impl Responsibility {
     fn node_for(&mut self, row: &RowKey) -> Option<NodeId> {
         let partition = row.partition(&self.layout);
         *self.by_partition.entry(partition).or_insert_with(|| {
-            let coordinator = &self.catalog.coordinator;
-            let is_up = |node: &NodeId| {
-                *node == coordinator.context().node
-                    || coordinator.peers().liveness(*node) == Liveness::Up
-            };
             let replicas = ReplicaSet::of(&self.layout, partition);
-            replicas.owners(usize::from(self.bucket.n)).iter().copied().find(is_up)
+            self.catalog.coordinator.first_live(replicas.owners(usize::from(self.bucket.n)))
         })
     }
 

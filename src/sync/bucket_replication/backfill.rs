@@ -31,7 +31,6 @@ use quorate_base::types::Key;
 use quorate_catalog::{
     Catalog, CatalogError, ListVersions, ListedVersion, VersionEntry, VersionId,
 };
-use quorate_cluster::membership::Liveness;
 use quorate_registry::settings::{Purpose, ReplicationRule, Subscription};
 use quorate_registry::{BucketRecord, Registry, RegistryError};
 
@@ -206,9 +205,7 @@ impl Backfill {
         let coordinator = self.catalog.coordinator();
         let me = coordinator.context().node;
         coordinator.layout().is_ok_and(|layout| {
-            let mut nodes = layout.members().iter().map(|member| member.node);
-            nodes.find(|node| *node == me || coordinator.peers().liveness(*node) == Liveness::Up)
-                == Some(me)
+            coordinator.first_live(layout.members().iter().map(|member| &member.node)) == Some(me)
         })
     }
 

@@ -137,10 +137,7 @@ impl Coordinator {
         async move {
             let (context, state) = (&coordinator.context, &coordinator.paxos_state.turns);
             let plan = ReplicaPlan::for_row(&coordinator.layout, &row, n, Level::Strong).ok()?;
-            let is_up = |node: &NodeId| {
-                *node == context.node || coordinator.peers.liveness(*node) == Liveness::Up
-            };
-            let replica = plan.owners.iter().copied().find(is_up)?;
+            let replica = coordinator.first_live(plan.owners.iter())?;
             let now = context.clock.monotonic();
             if state.failed.lock().get(&replica).is_some_and(|until| now < *until) {
                 return None;

@@ -251,6 +251,21 @@ impl QuorumCoordinator {
         &self.peers
     }
 
+    /// Returns whether `node` is this node or a peer that appears to be up.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_live(&self, node: NodeId) -> bool {
+        node == self.context.node || self.peers.liveness(node) == Liveness::Up
+    }
+
+    /// Returns the first live node of `nodes`, which is responsible for work that only one of them
+    /// should do. Liveness views can differ, so several nodes may select themselves at once.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn first_live<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> Option<NodeId> {
+        nodes.into_iter().copied().find(|node| self.is_live(*node))
+    }
+
     /// Returns the name of the first member that runs a release older than
     /// [`facts::SUPPORTS_STORAGE_FEATURES`](crate::membership::facts::SUPPORTS_STORAGE_FEATURES).
     /// While such a member exists, callers must not store anything that the member cannot read, or

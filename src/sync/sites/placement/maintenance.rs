@@ -14,7 +14,6 @@ use tokio::sync::oneshot;
 use quorate_base::env::{Monotonic, NextStep, Step, TaskHandle, UnixMillis, Worker, log};
 use quorate_base::types::BucketId;
 use quorate_catalog::PurgeCursor;
-use quorate_cluster::membership::Liveness;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Placement, PlacementChange, PlacementMode, Purpose};
 
@@ -57,9 +56,7 @@ impl Placements {
         let coordinator = self.catalog.coordinator();
         let me = coordinator.context().node;
         coordinator.layout().is_ok_and(|layout| {
-            let mut nodes = layout.members().iter().map(|member| member.node);
-            nodes.find(|node| *node == me || coordinator.peers().liveness(*node) == Liveness::Up)
-                == Some(me)
+            coordinator.first_live(layout.members().iter().map(|member| &member.node)) == Some(me)
         })
     }
 

@@ -83,12 +83,7 @@ impl Repair {
         let replication_factor = self.max_replication_factor();
         layout.all_partitions().filter(move |partition| {
             let replica_set = ReplicaSet::of(layout, *partition);
-            let first = replica_set
-                .owners(replication_factor)
-                .iter()
-                .copied()
-                .find(|replica| self.is_up(*replica));
-            first == Some(self.me())
+            self.coordinator.first_live(replica_set.owners(replication_factor)) == Some(self.me())
         })
     }
 
@@ -169,7 +164,7 @@ impl Repair {
         for partition in self.coordinator.diverged.take_quiet(QUIET_PERIOD) {
             let replica_set = ReplicaSet::of(layout, partition);
             let replicas = replica_set.owners(self.max_replication_factor());
-            let Some(driver) = replicas.iter().copied().find(|replica| self.is_up(*replica)) else {
+            let Some(driver) = self.coordinator.first_live(replicas) else {
                 continue;
             };
             if driver == self.me() {

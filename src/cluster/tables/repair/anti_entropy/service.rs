@@ -9,7 +9,6 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
-use crate::membership::Liveness;
 use crate::tables::paxos::Coordinator;
 use crate::tables::repair::hints::Hints;
 use crate::tables::replica::catch_up::METADATA_PARTITION;
@@ -270,7 +269,7 @@ impl Repair {
     }
 
     pub(super) fn is_up(&self, node: NodeId) -> bool {
-        node == self.me() || self.coordinator.peers().liveness(node) == Liveness::Up
+        self.coordinator.is_live(node)
     }
 
     /// Returns the replicas of a partition at the highest replication factor in use.
