@@ -5,7 +5,7 @@
 //! - *The source node crashes or has a corrupt chunk.* The fetch resumes at the same chunk on the
 //!   next node. Chunks that are intact locally are read locally.
 //! - *No node can provide the bytes now.* The fetch stays in the durable queue and is retried with
-//!   exponential backoff, up to [`BACKOFF_MAX`]. It is retried immediately when a node returns or
+//!   exponential backoff (see [`BACKOFF`]). It is retried immediately when a node returns or
 //!   the partition is reassigned.
 //! - *No object refers to the bytes.* The extent stays queued but does not count as missing (see
 //!   `stranded`).
@@ -36,7 +36,7 @@ use quorate_base::env::{
     Clock, Monotonic, NextStep, Step, Worker, deadline_in, log, metrics, probe, timeout_at,
 };
 use quorate_base::ring::{Epoch, Partition};
-use quorate_base::types::{ByteCount, ExtentId};
+use quorate_base::types::{ByteCount, ExponentialBackoff, ExtentId};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{
     DataPresence, KeyIntervals, ReadDetail, ReplicaSet, ReplicationError, TableId, scan_ranges,
@@ -105,9 +105,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay after a wake-up, which lets new queue entries become durable and in-flight writes arrive.
 const BATCH_DELAY: Duration = Duration::from_millis(500);
 
-/// Initial backoff after a failed fetch. It doubles up to `BACKOFF_MAX`.
-const BACKOFF_MIN: Duration = Duration::from_secs(2);
-const BACKOFF_MAX: Duration = Duration::from_secs(600);
+/// Delays after failed fetches of an extent.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_secs(2), Duration::from_secs(600));
 
 /// The backoff at which the fetcher warns that an extent has no intact copy. At shorter backoffs,
 /// the extent has usually just been freed and its tombstone has not arrived yet.
@@ -304,7 +304,7 @@ impl ExtentFetcher {
         FAILED.inc();
         let is_new_failure =
             self.context.fetch_failures.lock().insert(extent, failure) != Some(failure);
-        let wait = (waited * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
+        let wait = BACKOFF.after(waited);
         let is_lost = failure == FetchFailure::NoIntactCopy
             && !self.context.hook.stranded.is_unreferenced(extent);
         if is_lost && wait >= LOSS_WARNING_DELAY && (is_new_failure || waited < LOSS_WARNING_DELAY)

@@ -20,7 +20,7 @@ use prometheus::{IntCounterVec, IntGauge};
 use tokio::sync::mpsc;
 
 use quorate_base::env::{Monotonic, deadline_in, metrics};
-use quorate_base::types::NodeId;
+use quorate_base::types::{ExponentialBackoff, NodeId};
 use quorate_cluster::membership::{ChitchatGossip, Liveness};
 
 use super::addresses::preferred_address;
@@ -74,11 +74,11 @@ impl Seed {
     fn is_due(&self, now: Monotonic, up: &BTreeSet<SocketAddr>, visibility: Visibility) -> bool {
         let is_found =
             !self.addresses.is_empty() && self.addresses.iter().all(|it| up.contains(it));
-        let backoff = TICK * 2_u32.pow(self.attempts.saturating_sub(1).min(8));
+        let retries = self.attempts.saturating_sub(1);
         let delay = match visibility.lacks_quorums() {
-            true => backoff.min(URGENT_DELAY_MAX),
+            true => ExponentialBackoff::new(TICK, URGENT_DELAY_MAX).delay(retries),
             false if is_found => FOUND_DELAY,
-            false => backoff.min(DELAY_MAX),
+            false => ExponentialBackoff::new(TICK, DELAY_MAX).delay(retries),
         };
         !self.is_in_progress
             && self.last_attempt.is_none_or(|last_attempt| now.since(last_attempt) >= delay)

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::types::ExponentialBackoff;
+
 /// The maximum number of retries for one operation.
 const RETRIES_MAX: u32 = 60;
 /// The mean delay after the first rejection, which is a few round trips within a data centre.
@@ -26,7 +28,7 @@ impl Backoff {
         if self.retries >= RETRIES_MAX {
             return None;
         }
-        let mean = INITIAL_DELAY.saturating_mul(1 << self.retries.min(16)).min(MEAN_DELAY_MAX);
+        let mean = ExponentialBackoff::new(INITIAL_DELAY, MEAN_DELAY_MAX).delay(self.retries);
         self.retries += 1;
         let range_nanos = u64::try_from(mean.as_nanos()).unwrap_or(u64::MAX).saturating_mul(2);
         Some(Duration::from_nanos(random % range_nanos.max(1)))

@@ -1,9 +1,10 @@
-//! Basic types shared by all layers: ids, zones, keys, byte counts, and parsers for user input.
+//! Basic types shared by all layers: ids, zones, keys, byte counts, backoff, and input parsers.
 //!
 //! # Invariants
 //! 1. Ids are never reused. They are 128 random bits from the injected entropy source.
 //! 2. A [`Key`] is 1 to 1,024 bytes of UTF-8 and may contain any character.
 
+mod backoff;
 mod bytecount;
 mod erasure_code;
 mod id;
@@ -16,6 +17,7 @@ mod replica_failures;
 mod user_input;
 mod zone;
 
+pub use backoff::ExponentialBackoff;
 pub use bytecount::{ByteCount, ParseByteCountError};
 pub use erasure_code::{Code, ParseCodeError};
 pub use id::{BucketId, ClusterId, DiskId, ExtentId, NodeId, OperationId, ParseIdError, UploadId};

@@ -20,7 +20,7 @@ use crate::row_keys::object_row_of;
 use crate::rows::ObjectRow;
 use crate::service::Catalog;
 use quorate_base::env::{Clock, Monotonic, log};
-use quorate_base::types::Key;
+use quorate_base::types::{ExponentialBackoff, Key};
 use quorate_blob::ObjectName;
 use quorate_cluster::tables::RowKey;
 use quorate_registry::BucketRecord;
@@ -46,9 +46,9 @@ const SETTLE_ATTEMPTS: u8 = 8;
 const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_millis(200);
 /// The number of consecutive failures after which the lane pauses.
 const FAILURES_PER_PAUSE: u32 = 32;
-/// The first pause after failures. Each further pause is twice as long, up to `PAUSE_MAX`.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The lengths of consecutive pauses after failures.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(250), Duration::from_secs(5));
 /// The minimum time for which the lane remembers a key's progress, and the number of keys that it
 /// remembers at least.
 const PROGRESS_RETENTION: Duration = Duration::from_secs(30);
@@ -342,8 +342,8 @@ impl Lane {
         self.parts.mailbox.inbox.lock().error = Some(error.to_string());
         self.consecutive_failures = self.consecutive_failures.saturating_add(1);
         if self.consecutive_failures.is_multiple_of(FAILURES_PER_PAUSE) {
-            let doublings = (self.consecutive_failures / FAILURES_PER_PAUSE - 1).min(8);
-            self.paused_until = now + (PAUSE_MIN * (1 << doublings)).min(PAUSE_MAX);
+            let earlier_pauses = self.consecutive_failures / FAILURES_PER_PAUSE - 1;
+            self.paused_until = now + BACKOFF.delay(earlier_pauses);
         }
     }
 }

@@ -9,6 +9,7 @@ use crate::encoding_policy::Mismatch;
 use crate::reencode_backlog::{MismatchCounts, ShardStatus};
 use quorate_base::env::Monotonic;
 use quorate_base::ring::LayoutVersion;
+use quorate_base::types::ExponentialBackoff;
 
 use super::scan::Cursor;
 
@@ -130,7 +131,7 @@ impl Schedule {
     /// Records a failure and backs off.
     pub(super) fn fail(&mut self, failure: Option<String>, now: Monotonic) {
         let limit = if self.plan.is_some() { BACKOFF_MAX_IN_PLAN } else { BACKOFF_MAX };
-        self.retry_at = now + BACKOFF_MIN.saturating_mul(1 << self.failures.min(16)).min(limit);
+        self.retry_at = now + ExponentialBackoff::new(BACKOFF_MIN, limit).delay(self.failures);
         self.failures = self.failures.saturating_add(1);
         self.status.wait_reason = failure;
     }

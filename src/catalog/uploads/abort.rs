@@ -5,15 +5,15 @@ use std::time::Duration;
 use crate::error::CatalogError;
 use crate::row_keys::upload_row;
 use crate::rows::{AttemptProgress, UploadKind, UploadRow, UploadState};
-use quorate_base::types::{Key, UploadId};
+use quorate_base::types::{ExponentialBackoff, Key, UploadId};
 use quorate_cluster::tables::{Outcome, ServiceLevel};
 use quorate_registry::BucketRecord;
 
 use super::handle::Uploads;
 
 /// The initial and the maximum interval for polling a concurrent completion.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+const POLL_BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
 impl Uploads<'_> {
     /// Aborts an open upload. After a successful abort the upload cannot be completed, unless the
@@ -66,7 +66,7 @@ impl Uploads<'_> {
     ) -> Result<bool, CatalogError> {
         let clock = &self.catalog.coordinator.context().clock;
         let deadline = self.catalog.retry_deadline();
-        let mut pause = POLL_INTERVAL;
+        let mut pause = POLL_BACKOFF.first();
         loop {
             let (row, _) = self.read_upload(bucket, key, upload).await?;
             if !matches!(row.kind, UploadKind::Upload { state: UploadState::Aborted, .. }) {
@@ -89,7 +89,7 @@ impl Uploads<'_> {
                 return Err(CatalogError::Unavailable { outcome: Outcome::Unknown, reason });
             }
             clock.sleep(pause).await;
-            pause = pause.saturating_mul(2).min(POLL_INTERVAL_MAX);
+            pause = POLL_BACKOFF.after(pause);
         }
     }
 }

@@ -12,14 +12,13 @@ use parking_lot::Mutex;
 use crate::cli::endpoints::EndpointPool;
 use crate::cli::signing::SigningArgs;
 use quorate_base::env::{Clock, Entropy, Monotonic, OsClock, OsEntropy};
+use quorate_base::types::ExponentialBackoff;
 use quorate_network::client::{
     Client, ClientRequest, Condition, HttpResponse, TransportError, target,
 };
 
-/// Upper bound of the first retry delay, in milliseconds. The bound doubles with each retry, up to
-/// `MAX_BACKOFF_MS`.
-const INITIAL_BACKOFF_MS: u64 = 200;
-const MAX_BACKOFF_MS: u64 = 2_000;
+/// Upper bounds of the random retry delays, in milliseconds.
+const BACKOFF_MS: ExponentialBackoff<u32> = ExponentialBackoff::new(200, 2_000);
 /// Time for which an endpoint is skipped after it refused or dropped a connection.
 const SKIP_AFTER_ERROR: Duration = Duration::from_secs(1);
 /// Time for which an endpoint is skipped after a timeout. It is long because each further attempt
@@ -67,7 +66,7 @@ fn is_overloaded(response: &HttpResponse) -> bool {
 
 /// State of an exponential backoff with a deadline.
 struct Backoff {
-    max_delay_ms: u64,
+    max_delay_ms: u32,
     deadline: Monotonic,
 }
 
@@ -280,7 +279,7 @@ impl CheckClient {
 
     fn backoff(&self) -> Backoff {
         Backoff {
-            max_delay_ms: INITIAL_BACKOFF_MS,
+            max_delay_ms: BACKOFF_MS.first(),
             deadline: self.clock.monotonic() + REQUEST_TIMEOUT,
         }
     }
@@ -288,8 +287,8 @@ impl CheckClient {
     /// Sleeps before a retry. Returns `false` without sleeping if the retry would miss the
     /// deadline.
     async fn pause(&self, backoff: &mut Backoff) -> bool {
-        let pause = Duration::from_millis(self.entropy.below(backoff.max_delay_ms));
-        backoff.max_delay_ms = (backoff.max_delay_ms * 2).min(MAX_BACKOFF_MS);
+        let pause = Duration::from_millis(self.entropy.below(u64::from(backoff.max_delay_ms)));
+        backoff.max_delay_ms = BACKOFF_MS.after(backoff.max_delay_ms);
         let is_in_time = self.clock.monotonic() + pause < backoff.deadline;
         if is_in_time {
             self.clock.sleep(pause).await;

@@ -18,7 +18,7 @@ use serde_json::json;
 use crate::cli::OutputFormat;
 use crate::cli::report::Report;
 use quorate_base::env::{Clock as _, OsClock};
-use quorate_base::types::counted;
+use quorate_base::types::{ExponentialBackoff, counted};
 use quorate_cluster::tables::Level;
 use quorate_network::client::KvPrecondition;
 
@@ -27,6 +27,9 @@ use super::records::{MergedType, Record, Sibling};
 
 /// Maximum number of attempts for a request that had no effect because the cluster was busy.
 pub(super) const ATTEMPTS_MAX: u32 = 8;
+/// Delays between those attempts. Attempt numbers start at 1, so the shortest delay is 100 ms.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(50), Duration::from_millis(3_200));
 
 #[derive(Args, Debug)]
 pub(in crate::cli) struct ExportArgs {
@@ -92,7 +95,7 @@ impl Entry {
 
 /// Waits before the retry that follows attempt number `attempt`, which starts at 1.
 pub(super) async fn back_off(attempt: u32) {
-    OsClock::new().sleep(Duration::from_millis(50 << attempt.min(6))).await;
+    OsClock::new().sleep(BACKOFF.delay(attempt)).await;
 }
 
 /// Sends a scan, or a batch if `body` is not empty, and parses the response. The request is

@@ -17,11 +17,11 @@ use super::endpoint::{ConnectionClass, QuicLimits};
 use super::silence::SilenceDetector;
 use super::stream::code;
 use quorate_base::env::{Monotonic, is_bulk, timeout_at};
-use quorate_base::types::NodeId;
+use quorate_base::types::{ExponentialBackoff, NodeId};
 
-/// Initial backoff after a failed dial. It doubles, with jitter, up to `BACKOFF_MAX`.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// Delays after consecutive failed dials, before jitter is applied.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Maximum number of superseded connections per peer and class. When two nodes dial each other at
 /// the same time, each has one extra connection and retains both.
 const OLD_CONNECTIONS_MAX: usize = 2;
@@ -273,8 +273,7 @@ impl Route {
                 state.link.get_or_insert_with(|| Arc::clone(link));
             }
             Err(reason) => {
-                let doubled = BACKOFF_MIN * 2u32.pow(state.failures.min(10));
-                let backoff = doubled.min(BACKOFF_MAX);
+                let backoff = BACKOFF.delay(state.failures);
                 let jitter = manager.entropy.below(50);
                 state.failures = state.failures.saturating_add(1);
                 state.retry_at =

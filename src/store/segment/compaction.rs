@@ -30,7 +30,7 @@ use crate::meta::Visit;
 use crate::metrics::{BYTES_COMPACTED, BYTES_FREED, SEGMENTS_REMOVED};
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::{log, probe};
-use quorate_base::types::{ByteCount, ExtentId};
+use quorate_base::types::{ByteCount, ExponentialBackoff, ExtentId};
 
 /// Maximum number of extents moved in one step.
 const EXTENTS_MAX: usize = 4096;
@@ -47,10 +47,9 @@ const SPARE_DISK_DIVISOR: u64 = 16;
 /// Maximum number of segments compacted in one round. Each round scans the whole index twice, which
 /// takes minutes with a hundred million extents.
 const VICTIMS_MAX: usize = 32;
-/// Initial backoff for a segment with an unreadable chunk. The unit is idle compaction steps. The
-/// backoff doubles up to the maximum below, because each retry scans the index.
-const CORRUPT_BACKOFF_MIN: u32 = 6;
-const CORRUPT_BACKOFF_MAX: u32 = 360;
+/// Backoff for a segment with an unreadable chunk. The unit is idle compaction steps. The
+/// backoff grows because each retry scans the index.
+const CORRUPT_BACKOFF: ExponentialBackoff<u32> = ExponentialBackoff::new(6, 360);
 
 /// The threshold and step size of compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -250,9 +249,9 @@ impl CompactionState {
     /// chunk may become readable soon (if a cable was loose, for example), later or never.
     fn defer(&mut self, number: SegmentNumber, live: u64, reason: DeferReason) {
         let before = self.deferred.get(&number).filter(|deferred| deferred.live == live);
-        let doubled = before.map_or(0, |deferred| deferred.backoff.saturating_mul(2));
+        let previous = before.map_or(0, |deferred| deferred.backoff);
         let backoff = match reason {
-            DeferReason::Corrupt => doubled.clamp(CORRUPT_BACKOFF_MIN, CORRUPT_BACKOFF_MAX),
+            DeferReason::Corrupt => CORRUPT_BACKOFF.after(previous),
             DeferReason::Deleting => 1,
         };
         self.deferred.insert(number, DeferredSegment { live, backoff, remaining: backoff });

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use quorate_base::env::{Monotonic, NextStep, Step, TaskHandle, Worker, log};
-use quorate_base::types::{BucketId, Key, NodeId};
+use quorate_base::types::{BucketId, ExponentialBackoff, Key, NodeId};
 use quorate_catalog::{ImportState, OriginQuery, import_of};
 use quorate_cluster::membership::Liveness;
 use quorate_registry::BucketRecord;
@@ -44,9 +44,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(3);
 /// Number of consecutive failed attempts after which the error is reported.
 const FAILURES_REPORTED: u32 = 2;
 /// Delay before a comparison that follows one which could not end the import. It doubles with each
-/// such comparison, up to `PASS_DELAY_MAX`.
-const PASS_DELAY_MIN: Duration = Duration::from_secs(5);
-const PASS_DELAY_MAX: Duration = Duration::from_secs(600);
+/// such comparison.
+const PASS_BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_secs(5), Duration::from_secs(600));
 
 /// The state of the worker that starts and stops this node's scans.
 struct Scheduler {
@@ -125,7 +125,7 @@ impl Scheduler {
             progress,
             last_checkpoint: now,
             paced_until: Mutex::new(now),
-            pass_delay: PASS_DELAY_MIN,
+            pass_delay: PASS_BACKOFF.first(),
         };
         importer.catalog.coordinator().context().tasks.spawn("import scan", scan.run().boxed())
     }
@@ -310,7 +310,7 @@ impl Scan {
         self.checkpoint().await?;
         if !is_first && !has_copied {
             self.importer.clock().sleep(self.pass_delay).await;
-            self.pass_delay = (self.pass_delay * 2).min(PASS_DELAY_MAX);
+            self.pass_delay = PASS_BACKOFF.after(self.pass_delay);
         }
         Ok(())
     }

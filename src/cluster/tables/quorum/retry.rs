@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use crate::tables::replica::message::{QuorumStatus, ReplicaReply};
 use quorate_base::ring::Epoch;
+use quorate_base::types::ExponentialBackoff;
 
 use super::QuorumCoordinator;
 
@@ -65,7 +66,8 @@ impl QuorumCoordinator {
         if mismatches == retry.mismatches_seen || retry.retries >= RETRIES_MAX {
             return false;
         }
-        self.context.clock.sleep(RETRY_DELAY * (1 << retry.retries)).await;
+        let delay = ExponentialBackoff::uncapped(RETRY_DELAY).delay(retry.retries);
+        self.context.clock.sleep(delay).await;
         *retry = ReassignmentRetry { mismatches_seen: mismatches, retries: retry.retries + 1 };
         true
     }

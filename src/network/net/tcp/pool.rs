@@ -21,6 +21,7 @@ use crate::net::endpoint::ConnectionClass;
 use crate::net::metrics;
 use crate::net::purpose::is_far;
 use quorate_base::env::{Monotonic, log};
+use quorate_base::types::ExponentialBackoff;
 
 /// Maximum number of outbound TCP connections per QUIC connection. Together they buffer about as
 /// much unread data as the QUIC connection can.
@@ -37,9 +38,9 @@ const OUTBOUND_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 const INBOUND_IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// Interval between checks for expired idle connections.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
-/// Initial backoff after a failed dial. It doubles up to `BACKOFF_MAX`.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+/// Delays after consecutive failed dials.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(100), Duration::from_secs(30));
 /// Number of consecutive failed dials that triggers a warning. Fewer failures are normal while a
 /// node starts or stops.
 const WARN_AFTER_FAILURES: u32 = 4;
@@ -239,7 +240,7 @@ async fn dial_one(link: Arc<PeerConnection>, id: TcpConnectionId, permits: Conne
     let mut state = link.tcp_pool.state.lock();
     state.is_dialling = false;
     match dialled {
-        None => state.retry_at = Some(now + BACKOFF_MIN),
+        None => state.retry_at = Some(now + BACKOFF.first()),
         Some(Ok(connection)) => {
             metrics::record_tcp_dial("ok");
             state.failures = 0;
@@ -247,8 +248,7 @@ async fn dial_one(link: Arc<PeerConnection>, id: TcpConnectionId, permits: Conne
         }
         Some(Err(error)) => {
             metrics::record_tcp_dial("failed");
-            let backoff = BACKOFF_MIN * 2_u32.pow(state.failures.min(10));
-            state.retry_at = Some(now + backoff.min(BACKOFF_MAX));
+            state.retry_at = Some(now + BACKOFF.delay(state.failures));
             state.failures = state.failures.saturating_add(1);
             if state.failures == WARN_AFTER_FAILURES {
                 log::warn!(peer = %link.node(), %error, "failed to open a bulk TCP connection; bulk data to this peer will use QUIC, \

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use quorate_base::env::Monotonic;
 use quorate_base::ring::Partition;
+use quorate_base::types::ExponentialBackoff;
 
-/// The delay after the first failure. It doubles with each further failure.
-const RETRY_DELAY: Duration = Duration::from_secs(2);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(120);
+/// The delays after consecutive incomplete rounds.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_secs(2), Duration::from_secs(120));
 
 /// The verification state of a partition for which this node runs the repair rounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,9 +94,9 @@ impl RepairSchedule {
         match outcome {
             RoundOutcome::Verified => (entry.failures, entry.not_before) = (0, None),
             RoundOutcome::Incomplete => {
-                let doubled = RETRY_DELAY.saturating_mul(1 << entry.failures.min(6));
+                let delay = BACKOFF.delay(entry.failures);
                 entry.failures = entry.failures.saturating_add(1);
-                entry.not_before = Some(now + doubled.min(RETRY_DELAY_MAX));
+                entry.not_before = Some(now + delay);
             }
         }
     }

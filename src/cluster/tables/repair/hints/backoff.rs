@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use crate::membership::Liveness;
 use quorate_base::env::Monotonic;
-use quorate_base::types::NodeId;
+use quorate_base::types::{ExponentialBackoff, NodeId};
 
-/// The delay after the first incomplete pass. It doubles with each further incomplete pass.
-const RETRY_DELAY: Duration = Duration::from_secs(2);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
+/// The delays after consecutive incomplete passes.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_secs(2), Duration::from_secs(60));
 /// The delay when all hints were delivered but none can be deleted.
 const STOPPED_DISK_DELAY: Duration = Duration::from_secs(3600);
 
@@ -61,8 +61,7 @@ impl DeliveryBackoff {
             return;
         }
         let attempts = self.by_target.entry(target).or_default();
-        let doubled =
-            RETRY_DELAY.saturating_mul(1 << attempts.failures.min(5)).min(RETRY_DELAY_MAX);
+        let doubled = BACKOFF.delay(attempts.failures);
         let pause = if pass == PassOutcome::DiskStopped { STOPPED_DISK_DELAY } else { doubled };
         *attempts = Attempts {
             in_progress: false,

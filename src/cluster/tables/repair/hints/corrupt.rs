@@ -7,11 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use quorate_base::env::Monotonic;
-use quorate_base::types::NodeId;
+use quorate_base::types::{ExponentialBackoff, NodeId};
 
-/// The delay after a row is first found corrupt. It doubles with each further failure.
-const RETRY_DELAY: Duration = Duration::from_secs(5);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(3600);
+/// The delays between attempts to deliver a corrupt row.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_secs(5), Duration::from_secs(3600));
 
 #[derive(Clone, Copy, Debug)]
 struct Attempts {
@@ -29,7 +29,7 @@ impl CorruptHints {
     /// Records that the row of a hint is corrupt.
     pub(super) fn record_failure(&mut self, key: Bytes, now: Monotonic) {
         let failures = self.hints.get(&key).map_or(0, |attempts| attempts.failures);
-        let pause = RETRY_DELAY.saturating_mul(1 << failures.min(10)).min(RETRY_DELAY_MAX);
+        let pause = BACKOFF.delay(failures);
         let attempts = Attempts { failures: failures.saturating_add(1), not_before: now + pause };
         self.hints.insert(key, attempts);
     }
