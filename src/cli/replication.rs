@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Subcommand;
 
 use quorate_base::env::{Clock as _, OsClock};
-use quorate_base::types::counted;
+use quorate_base::types::{ExponentialBackoff, counted};
 use quorate_network::client::encode_component;
 use quorate_sync::bucket_replication::{
     ReplicaComparison, ReplicaMismatch, ReplicaVerification, ReplicationMode, ReplicationReport,
@@ -19,8 +19,8 @@ use super::report::{Exit, Report};
 use super::table::{Table, format_duration, or_dash};
 
 /// The first and the longest interval at which `verify` polls for its result.
-const POLL_MIN: Duration = Duration::from_millis(50);
-const POLL_MAX: Duration = Duration::from_secs(2);
+const POLL_BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ReplicationCommand {
@@ -68,10 +68,10 @@ pub(super) async fn run(
             let (path, request) =
                 (path(&bucket) + "/verify", VerifyReplicasRequest { target, repair });
             let mut report: ReplicaVerification = admin.post(&path, &request).await?;
-            let (clock, mut pause) = (OsClock::new(), POLL_MIN);
+            let (clock, mut pause) = (OsClock::new(), POLL_BACKOFF.first());
             while report.running {
                 clock.sleep(pause).await;
-                pause = POLL_MAX.min(pause * 2);
+                pause = POLL_BACKOFF.after(pause);
                 report = admin.get(&path).await?;
             }
             let has_failed = |it: &ReplicaComparison| it.error.is_some() || it.differing > 0;

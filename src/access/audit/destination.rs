@@ -13,15 +13,15 @@ use prometheus::{IntCounterVec, IntGaugeVec};
 use tokio::sync::Notify;
 
 use quorate_base::env::{Clock, Monotonic, NextStep, Step, Worker, log, metrics};
-use quorate_base::types::counted;
+use quorate_base::types::{ExponentialBackoff, counted};
 
 /// Maximum size of a batch in bytes. A longer line forms a batch of its own.
 const BATCH_BYTES_MAX: usize = 1_000_000;
 /// Time for which an idle worker collects lines before it delivers them.
 const BATCH_DELAY: Duration = Duration::from_millis(50);
-/// Delay before the first retry. It doubles with each failure, up to [`RETRY_DELAY_MAX`].
-const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+/// Delays between attempts to deliver to an unavailable sink.
+const BACKOFF: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// Time for which a sink must keep failing before that counts as a fault.
 const FAILURE_GRACE: Duration = Duration::from_secs(30);
 /// Time for which dropped lines count as a fault.
@@ -197,7 +197,7 @@ impl Destination {
             match self.deliver().await {
                 Ok(0) => return,
                 Ok(_) | Err(SinkError::Rejected(_)) => {}
-                Err(SinkError::Unavailable(_)) => self.clock.sleep(RETRY_DELAY_MIN).await,
+                Err(SinkError::Unavailable(_)) => self.clock.sleep(BACKOFF.first()).await,
             }
         }
     }
@@ -231,7 +231,7 @@ impl Destination {
         let step: Step<(Arc<Self>, Duration)> = |(destination, retry_delay)| {
             async move {
                 let result = destination.deliver().await;
-                let delay = std::mem::replace(retry_delay, RETRY_DELAY_MIN);
+                let delay = std::mem::replace(retry_delay, BACKOFF.first());
                 let next = match &result {
                     Ok(0) => NextStep::called(&destination.has_lines).gathering(BATCH_DELAY),
                     Ok(lines) if destination.is_worth_waiting(*lines) => {
@@ -239,7 +239,7 @@ impl Destination {
                     }
                     Ok(_) | Err(SinkError::Rejected(_)) => NextStep::now(),
                     Err(SinkError::Unavailable(_)) => {
-                        *retry_delay = (delay * 2).min(RETRY_DELAY_MAX);
+                        *retry_delay = BACKOFF.after(delay);
                         NextStep::after(delay)
                     }
                 };
@@ -247,7 +247,7 @@ impl Destination {
             }
             .boxed()
         };
-        Worker::new(name, NextStep::now(), (Arc::clone(self), RETRY_DELAY_MIN), step)
+        Worker::new(name, NextStep::now(), (Arc::clone(self), BACKOFF.first()), step)
     }
 
     /// Returns whether a queue of `lines` lines is so short that the next batch should wait for

@@ -10,6 +10,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
 use quorate_access::audit::{self, Api, Recorder};
+use quorate_base::types::ExponentialBackoff;
 use quorate_network::http::Caller;
 use quorate_network::signature::dates;
 use quorate_registry::BucketName;
@@ -89,7 +90,8 @@ impl S3Reader {
                 return Ok(response);
             }
             drop(response);
-            state.config.clock.sleep(RETRY_DELAY * (1 << attempt)).await;
+            let delay = ExponentialBackoff::uncapped(RETRY_DELAY).delay(attempt);
+            state.config.clock.sleep(delay).await;
         }
         self.get_once(&state, target).await
     }
