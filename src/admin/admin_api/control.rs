@@ -32,10 +32,14 @@ use super::rate_limits::RateLimitControl;
 use super::rebuild::RebuildApproval;
 use super::repair::{RepairReport, RepairRequest};
 use super::secret::{SecretChange, SecretReport};
+use super::targets::TargetControl;
 use super::workers::WorkersReport;
 
 /// The administrative operations of a cluster. The node implements this trait, and the HTTP
 /// handlers call it.
+///
+/// Do not add methods to this trait. A handler that needs more of the node belongs in
+/// `node/admin/routes.rs`, where it has direct access to the node.
 #[async_trait]
 pub trait ClusterControl: Send + Sync + 'static {
     /// Waits for the expected number of nodes and creates layout version 1. Returns once all of
@@ -97,7 +101,7 @@ pub trait ClusterControl: Send + Sync + 'static {
     }
 
     /// Returns the operations on targets, or `None` if this node does not support them.
-    fn targets(&self) -> Option<&dyn super::TargetControl> {
+    fn targets(&self) -> Option<&dyn TargetControl> {
         None
     }
 
@@ -125,7 +129,7 @@ pub trait ClusterControl: Send + Sync + 'static {
 
     /// Previews the cancellation of the running plan.
     async fn cancel_plan(&self) -> Result<PlanReport, AdminError> {
-        Err(AdminError::new(super::ErrorKind::NotFound, "this node cannot preview a cancellation"))
+        Err(AdminError::new(ErrorKind::NotFound, "this node cannot preview a cancellation"))
     }
 
     /// Changes the maintenance period of the named member, if one is given, and returns the members

@@ -1,19 +1,9 @@
-//! Types and handlers for `/v1/disks`, which manages the disks of the node that receives the
-//! request.
+//! API types for the disks of the node that receives the request.
 
-use std::sync::Arc;
-
-use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
-use axum::routing::get;
-use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
 use quorate_base::types::{ByteCount, DiskId};
 use quorate_store::DiskCondition;
-
-use super::control::ClusterControl;
-use super::error::{AdminError, ErrorKind};
 
 /// The body of `POST /v1/disks`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,23 +55,4 @@ pub struct DiskInfo {
     /// The number of extents that must still be moved to other disks; `null` until they have been
     /// counted.
     pub extents_left: Option<u64>,
-}
-
-type Control = State<Arc<dyn ClusterControl>>;
-
-pub(super) fn routes() -> Router<Arc<dyn ClusterControl>> {
-    Router::new().route("/v1/disks", get(list).post(change))
-}
-
-async fn list(State(control): Control) -> Result<Json<DisksReport>, AdminError> {
-    control.disks(None).await.map(Json)
-}
-
-async fn change(
-    State(control): Control,
-    request: Result<Json<DiskChange>, JsonRejection>,
-) -> Result<Json<DisksReport>, AdminError> {
-    let Json(change) =
-        request.map_err(|rejection| AdminError::new(ErrorKind::Invalid, rejection.body_text()))?;
-    control.disks(Some(change)).await.map(Json)
 }

@@ -7,6 +7,9 @@ use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use serde::{Deserialize, Serialize};
 
+/// The result of a handler.
+pub type ApiResult<T> = Result<T, AdminError>;
+
 /// The category of an error. Each category has a fixed HTTP status and calls for a different
 /// reaction from the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +76,11 @@ impl AdminError {
         self.next = next.into();
         self
     }
+}
+
+/// Returns the error for a request that is malformed or has an invalid value.
+pub(super) fn invalid(reason: &str) -> AdminError {
+    AdminError::new(ErrorKind::Invalid, reason)
 }
 
 impl fmt::Display for AdminError {

@@ -1,19 +1,8 @@
-//! The route that imports users, groups, policies and service accounts with MinIO's semantics.
+//! API types for the import of users, groups, policies and service accounts with MinIO's semantics.
 
 use std::fmt;
-use std::sync::Arc;
 
-use axum::extract::rejection::JsonRejection;
-use axum::extract::{DefaultBodyLimit, State};
-use axum::routing::post;
-use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
-
-use super::control::ClusterControl;
-use super::error::{AdminError, ErrorKind};
-
-/// Maximum size of a request body, in bytes. It is well above the size limit of an account.
-const BODY_BYTES_MAX: usize = 8 << 20;
 
 /// The body of an import. Existing entities with the same names are updated.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,17 +125,4 @@ pub enum ImportedKind {
     User,
     /// An access key.
     AccessKey,
-}
-
-pub(super) fn routes() -> Router<Arc<dyn ClusterControl>> {
-    Router::new().route("/v1/iam-import", post(import)).layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
-}
-
-async fn import(
-    State(control): State<Arc<dyn ClusterControl>>,
-    request: Result<Json<IamImportRequest>, JsonRejection>,
-) -> Result<Json<IamImportReport>, AdminError> {
-    let Json(request) =
-        request.map_err(|rejection| AdminError::new(ErrorKind::Invalid, rejection.body_text()))?;
-    control.import_iam(request).await.map(Json)
 }

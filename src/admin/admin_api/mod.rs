@@ -8,15 +8,20 @@
 //! 4. The types in this module and the reports of [`topology`](quorate_topology) define the API. The
 //!    server serializes them, the CLI deserializes them, and their doc comments become the
 //!    descriptions in `docs/openapi-admin.json`.
+//! 5. [`endpoints`] declares each endpoint once, for the router, the CLI and that document.
 
 mod api;
 mod bucket_owner;
 mod charts;
 mod control;
 mod disks;
+mod dispatch;
 mod encryption;
+mod endpoint;
+pub mod endpoints;
 mod error;
 mod export;
+mod handlers;
 mod iam_import;
 mod identity;
 mod imports;
@@ -24,12 +29,10 @@ mod layout;
 mod model;
 mod nodes;
 mod object_health;
-mod placements;
 mod ranges;
 mod rate_limits;
 mod rebuild;
 mod repair;
-mod replication;
 mod router;
 mod secret;
 mod sites;
@@ -48,11 +51,13 @@ pub use bucket_owner::{OwnerReport, SetOwnerRequest};
 pub use charts::{PartitionInfo, PartitionsReport, TrafficReport, TrafficSample};
 pub use control::ClusterControl;
 pub use disks::{DiskChange, DiskInfo, DisksReport};
+pub use dispatch::{Call, Decode, Routes};
 pub use encryption::{
     EncryptionChange, EncryptionKeyInfo, EncryptionReport, KeyUsage, KeyUsageQuery, KeyUsageReport,
     RetireReport, RetireRequest, RewrapReport, RewrapRequest,
 };
-pub use error::{AdminError, ErrorKind};
+pub use endpoint::{Body, Endpoint, Input, InputKind, Operation, OptionalBody, Query};
+pub use error::{AdminError, ApiResult, ErrorKind};
 pub use export::{ExportRequest, RestoreReport, RestoreRequest};
 pub use iam_import::{
     IamImportReport, IamImportRequest, ImportedGroup, ImportedKey, ImportedKind, ImportedPolicy,
@@ -79,16 +84,16 @@ pub use object_health::{
     ObjectPart, SkippedShard,
 };
 pub use ranges::{
-    BucketDetails, BucketOverview, BucketPart, BucketRedundancy, PartitionMap, RangeInfo, Survival,
-    Tolerance,
+    BucketDetails, BucketOverview, BucketPart, BucketRedundancy, BucketReport, PartitionMap,
+    RangeInfo, Survival, Tolerance,
 };
-pub use rate_limits::{BucketReport, BucketSummary, KeyReport, RateLimitControl};
+pub use rate_limits::{BucketSummary, KeyReport, RateLimitControl};
 pub use rebuild::RebuildApproval;
 pub use repair::{
     Redundancy, RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun,
     UnverifiedPartition,
 };
-pub use router::{AdminToken, routes};
+pub use router::{AdminToken, misrouted_endpoints, routes, routes_with};
 pub use secret::{CREDENTIALS_SEALED, NodeSecret, RotationStage, SecretChange, SecretReport};
 pub use sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
 pub use targets::{TargetControl, TargetInfo, TargetRequest, TargetTest, TargetUse};

@@ -1,17 +1,8 @@
-//! Types and handlers that report objects below full redundancy and recorded data loss.
+//! API types for objects below full redundancy and recorded data loss.
 
-use std::sync::Arc;
-
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Query, State};
-use axum::routing::{get, post};
-use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
 use quorate_blob::Availability;
-
-use super::control::ClusterControl;
-use super::error::{AdminError, ErrorKind};
 
 /// The number of object versions in each availability state. Each version counts once, under its
 /// worst state.
@@ -141,34 +132,4 @@ pub enum LossAction {
     Report,
     /// Acknowledges the losses and reports the ones that were acknowledged.
     Acknowledge,
-}
-
-type Control = State<Arc<dyn ClusterControl>>;
-
-pub(super) fn routes() -> Router<Arc<dyn ClusterControl>> {
-    Router::new()
-        .route("/v1/objects", get(list))
-        .route("/v1/losses", get(losses))
-        .route("/v1/losses/acknowledge", post(acknowledge))
-}
-
-async fn list(
-    State(control): Control,
-    query: Result<Query<ObjectListQuery>, QueryRejection>,
-) -> Result<Json<ObjectList>, AdminError> {
-    let Query(query) =
-        query.map_err(|rejection| AdminError::new(ErrorKind::Invalid, rejection.body_text()))?;
-    if query.state == Availability::Complete {
-        let message = "state must be degraded, unreadable or lost";
-        return Err(AdminError::new(ErrorKind::Invalid, message));
-    }
-    control.objects_at_risk(query).await.map(Json)
-}
-
-async fn losses(State(control): Control) -> Result<Json<LossReport>, AdminError> {
-    control.losses(LossAction::Report).await.map(Json)
-}
-
-async fn acknowledge(State(control): Control) -> Result<Json<LossReport>, AdminError> {
-    control.losses(LossAction::Acknowledge).await.map(Json)
 }

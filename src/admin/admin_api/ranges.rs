@@ -1,21 +1,11 @@
-//! Response types for ranges and for the failures that a bucket survives, and the handlers that add
-//! them to the reports on the ring and on buckets.
+//! API types for ranges and for the failures that a bucket survives.
 
-use std::sync::Arc;
-
-use axum::Json;
-use axum::extract::{Path, State};
 use serde::{Deserialize, Serialize};
 
-use quorate_topology::LayoutInfo;
-
-use quorate_registry::settings::StorageAmount;
+use quorate_registry::settings::{AccessLogging, RateLimits, StorageAmount, Website};
 
 use super::api::BucketInfo;
 use super::charts::{PartitionInfo, PartitionsReport};
-use super::control::ClusterControl;
-use super::error::AdminError;
-use super::rate_limits::BucketReport;
 
 /// The response to `GET /v1/ring/partitions`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,24 +109,19 @@ pub struct BucketOverview {
     pub values: Option<StorageAmount>,
 }
 
-type Control = State<Arc<dyn ClusterControl>>;
-
-pub(super) async fn partitions(State(control): Control) -> Result<Json<PartitionMap>, AdminError> {
-    control.partition_map().await.map(Json)
-}
-
-pub(super) async fn bucket(
-    State(control): Control,
-    Path(name): Path<String>,
-) -> Result<Json<BucketOverview>, AdminError> {
-    let bucket = control.bucket(&name).await?;
-    let details = BucketDetails { bucket, redundancy: control.bucket_redundancy(&name) };
-    let values = control.bucket_values(&name).await;
-    Ok(Json(BucketOverview { report: BucketReport::new(&*control, details), values }))
-}
-
-pub(super) async fn stage_doubling(
-    State(control): Control,
-) -> Result<Json<LayoutInfo>, AdminError> {
-    control.stage_doubling().await.map(Json)
+/// A bucket with its settings, usage, redundancy and rate limits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketReport {
+    /// The bucket with its settings, usage and redundancy.
+    #[serde(flatten)]
+    pub details: BucketDetails,
+    /// The bucket's rate limits.
+    #[serde(default)]
+    pub rate_limits: RateLimits,
+    /// The destination of the bucket's server access logs; `null` if logging is disabled.
+    #[serde(default)]
+    pub logging: Option<AccessLogging>,
+    /// The bucket's static website configuration; `null` if the bucket is not a website.
+    #[serde(default)]
+    pub website: Option<Website>,
 }

@@ -1,18 +1,8 @@
-//! Types and handlers for `/v1/secret`, which rotates the cluster secret. No request or response
-//! contains a secret.
+//! API types for the rotation of the cluster secret. No request or response contains a secret.
 
-use std::sync::Arc;
-
-use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
-use axum::routing::get;
-use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
 use quorate_registry::SecretState;
-
-use super::control::ClusterControl;
-use super::error::{AdminError, ErrorKind};
 
 /// The health code reported when a node cannot decrypt stored credentials or encryption keys.
 pub const CREDENTIALS_SEALED: &str = "CREDENTIALS_SEALED";
@@ -76,23 +66,4 @@ pub struct NodeSecret {
     pub state: Option<SecretState>,
     /// The reason why the member did not report; `null` if it did.
     pub error: Option<String>,
-}
-
-type Control = State<Arc<dyn ClusterControl>>;
-
-pub(super) fn routes() -> Router<Arc<dyn ClusterControl>> {
-    Router::new().route("/v1/secret", get(report).post(change))
-}
-
-async fn report(State(control): Control) -> Result<Json<SecretReport>, AdminError> {
-    control.secret(None).await.map(Json)
-}
-
-async fn change(
-    State(control): Control,
-    request: Result<Json<SecretChange>, JsonRejection>,
-) -> Result<Json<SecretReport>, AdminError> {
-    let Json(change) =
-        request.map_err(|rejection| AdminError::new(ErrorKind::Invalid, rejection.body_text()))?;
-    control.secret(Some(change)).await.map(Json)
 }

@@ -1,8 +1,9 @@
 //! The backend of the admin API.
 //!
-//! `quorate_admin::admin_api` defines the routes, the JSON types and the `ClusterControl` trait. This module
-//! implements that trait for a running node: `control` receives every call, and most commands have
-//! a file of their own. The health checks behind `quorate status` are in `health`.
+//! `quorate_admin::admin_api` defines the endpoints, the JSON types and the `ClusterControl` trait.
+//! `control` implements that trait for a running node, and `routes` serves the endpoints that the
+//! trait does not cover. Most commands have a file of their own. The health checks behind `quorate
+//! status` are in `health`.
 
 pub(super) mod control;
 mod disks;
@@ -21,6 +22,7 @@ mod owners;
 mod partitions;
 mod rebuild_approval;
 mod repair;
+pub(super) mod routes;
 mod secret_rotation;
 mod sites;
 pub(super) mod status;

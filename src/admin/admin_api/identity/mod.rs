@@ -1,21 +1,7 @@
-//! The routes below `/v1/accounts`, through which operators manage the identities of any account.
-//!
-//! # Invariants
-//! 1. A request changes its account in one compare-and-swap, so it is applied completely or not at
-//!    all.
-//! 2. A deletion without `force` fails if other resources depend on its target, and lists them.
-//! 3. A secret access key appears only in the response to the request that created the key.
+//! Request and response types of the endpoints below `/v1/accounts`.
 
-mod changes;
-mod deletion;
 mod reports;
 mod requests;
-mod routes;
-mod target;
-mod view;
-
-#[cfg(test)]
-mod tests;
 
 pub use reports::{
     AccessKeyCreated, AccessKeyInfo, AccessKeyStatus, AccountInfo, GroupInfo, InlinePolicy,
@@ -26,8 +12,6 @@ pub use requests::{
     CreateRoleRequest, CreateUserRequest, DeleteQuery, PolicyChanges, SetAccessKeyRequest,
     SetGroupRequest, SetPolicyRequest, SetProviderRequest, SetRoleRequest, SetUserRequest,
 };
-pub use target::DEFAULT_ACCOUNT;
 
-pub(super) use deletion::check_credential_deletion;
-pub(super) use routes::routes;
-pub(super) use target::find_account;
+/// The value of the path parameter `account` that selects the root credential's account.
+pub const DEFAULT_ACCOUNT: &str = "-";

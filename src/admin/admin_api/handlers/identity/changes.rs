@@ -10,15 +10,15 @@ use quorate_registry::identities::{
 };
 use quorate_registry::settings::policy::{IdentityPolicy, TrustPolicy};
 
-use super::reports::{
+use super::view::{Resource, View, find_policy, find_provider};
+use crate::admin_api::identity::{
     AccessKeyCreated, AccessKeyInfo, GroupInfo, PolicyInfo, ProviderInfo, RoleInfo, UserInfo,
 };
-use super::requests::{
+use crate::admin_api::identity::{
     CreateAccessKeyRequest, CreateGroupRequest, CreatePolicyRequest, CreateProviderRequest,
     CreateRoleRequest, CreateUserRequest, PolicyChanges, SetAccessKeyRequest, SetGroupRequest,
     SetPolicyRequest, SetProviderRequest, SetRoleRequest, SetUserRequest,
 };
-use super::view::{Resource, View, find_policy, find_provider};
 
 /// The path of a resource whose request specifies none.
 const DEFAULT_PATH: &str = "/";

@@ -1,22 +1,17 @@
 //! The account and the resource that a request's path selects, and the mapping of identity errors
 //! to admin API errors.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
-
-use axum::extract::{FromRequestParts, Path};
-use http::request::Parts;
 
 use crate::admin_api::control::ClusterControl;
 use crate::admin_api::error::{AdminError, ErrorKind};
+use crate::admin_api::identity::DEFAULT_ACCOUNT;
 use quorate_base::env::UnixMillis;
 use quorate_registry::identities::{Account, AccountEdit, IamError};
 use quorate_registry::{OwnerId, Registry, RegistryError};
 
 use super::view::{Resource, View};
-
-/// The value of the path parameter `account` that selects the root credential's account.
-pub const DEFAULT_ACCOUNT: &str = "-";
 
 /// The target of a request below `/v1/accounts/{account}`.
 pub(super) struct Target {
@@ -25,22 +20,6 @@ pub(super) struct Target {
     now: UnixMillis,
     /// The path parameter `name`. It is empty in a request for a collection.
     pub(super) name: String,
-}
-
-impl FromRequestParts<Arc<dyn ClusterControl>> for Target {
-    type Rejection = AdminError;
-
-    async fn from_request_parts(
-        parts: &mut Parts,
-        control: &Arc<dyn ClusterControl>,
-    ) -> Result<Self, AdminError> {
-        let path = Path::<BTreeMap<String, String>>::from_request_parts(parts, control).await;
-        let Path(mut parameters) =
-            path.map_err(|rejection| AdminError::new(ErrorKind::Invalid, rejection.body_text()))?;
-        let (registry, now) = control.identity_registry()?;
-        let owner = find_account(&registry, &parameters.remove("account").unwrap_or_default())?;
-        Ok(Self { registry, owner, now, name: parameters.remove("name").unwrap_or_default() })
-    }
 }
 
 /// Finds an account by its number, its owner ID, or the access key ID or name of its credential.
@@ -97,6 +76,13 @@ pub(super) fn admin_error(error: IamError) -> AdminError {
 }
 
 impl Target {
+    /// Resolves the path parameters, which are the account and an optional name.
+    pub(super) fn new(control: &dyn ClusterControl, path: &[String]) -> Result<Self, AdminError> {
+        let (registry, now) = control.identity_registry()?;
+        let owner = find_account(&registry, path.first().map_or("", String::as_str))?;
+        Ok(Self { registry, owner, now, name: path.get(1).cloned().unwrap_or_default() })
+    }
+
     fn account(&self) -> Result<Arc<Account>, AdminError> {
         self.registry.account(&self.owner).map_err(admin_error)
     }

@@ -5,8 +5,10 @@ use crate::admin_api::error::{AdminError, ErrorKind};
 use quorate_registry::Registry;
 use quorate_registry::identities::{Account, AccountEdit, IamError, IdentityKind};
 
-use super::reports::{AccessKeyInfo, GroupInfo, PolicyInfo, ProviderInfo, RoleInfo, UserInfo};
 use super::view::{Resource, find_policy, find_provider, label, mentions, trusting_roles};
+use crate::admin_api::identity::{
+    AccessKeyInfo, GroupInfo, PolicyInfo, ProviderInfo, RoleInfo, UserInfo,
+};
 
 /// The number of dependents that an error message names.
 const LISTED_MAX: usize = 20;

@@ -2,28 +2,23 @@
 
 use std::sync::Arc;
 
-use axum::extract::rejection::JsonRejection;
-use axum::extract::{Path, State};
-use axum::routing::{get, post};
-use axum::{Json, Router};
-
 use quorate_sync::bucket_replication::{
     ReplicaVerification, ReplicationReport, Replicator, ReplicatorError, ResyncRequest,
     VerifyReplicasRequest,
 };
 
-use super::control::ClusterControl;
-use super::error::{AdminError, ErrorKind};
+use crate::admin_api::control::ClusterControl;
+use crate::admin_api::dispatch::{Call, Routes};
+use crate::admin_api::endpoints;
+use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
 
-type Control = State<Arc<dyn ClusterControl>>;
-type ApiResult<T> = Result<Json<T>, AdminError>;
-
-pub(super) fn routes() -> Router<Arc<dyn ClusterControl>> {
-    Router::new()
-        .route("/v1/replication", get(status))
-        .route("/v1/buckets/{name}/replication", get(bucket_status))
-        .route("/v1/buckets/{name}/replication/verify", get(verification).post(verify))
-        .route("/v1/buckets/{name}/replication/resync", post(resync))
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .serve(endpoints::REPLICATION, status)
+        .serve(endpoints::BUCKET_REPLICATION, bucket_status)
+        .serve(endpoints::REPLICATION_VERIFICATION, verification)
+        .serve(endpoints::VERIFY_REPLICATION, verify)
+        .serve(endpoints::RESYNC_REPLICATION, resync)
 }
 
 fn replicator(control: &dyn ClusterControl) -> Result<&Arc<Replicator>, AdminError> {
@@ -32,14 +27,8 @@ fn replicator(control: &dyn ClusterControl) -> Result<&Arc<Replicator>, AdminErr
     control.replicator().ok_or_else(unsupported)
 }
 
-fn parsed<T>(body: Result<Json<T>, JsonRejection>) -> Result<T, AdminError> {
-    let invalid =
-        |rejection: JsonRejection| AdminError::new(ErrorKind::Invalid, rejection.body_text());
-    body.map(|Json(body)| body).map_err(invalid)
-}
-
 fn respond<T>(result: Result<T, ReplicatorError>) -> ApiResult<T> {
-    result.map(Json).map_err(|error| {
+    result.map_err(|error| {
         let (kind, next) = match error {
             ReplicatorError::NotFound(_) => (ErrorKind::NotFound, "quorate replication status"),
             ReplicatorError::Busy(_) => (ErrorKind::Conflict, "retry later, or use another node"),
@@ -51,37 +40,31 @@ fn respond<T>(result: Result<T, ReplicatorError>) -> ApiResult<T> {
     })
 }
 
-async fn status(State(control): Control) -> ApiResult<ReplicationReport> {
+async fn status(Call { control, .. }: Call) -> ApiResult<ReplicationReport> {
     respond(replicator(&*control)?.status(None).await)
 }
 
 async fn bucket_status(
-    State(control): Control,
-    Path(name): Path<String>,
+    Call { control, path: [name], .. }: Call<1>,
 ) -> ApiResult<ReplicationReport> {
     respond(replicator(&*control)?.status(Some(&name)).await)
 }
 
 async fn verify(
-    State(control): Control,
-    Path(name): Path<String>,
-    body: Result<Json<VerifyReplicasRequest>, JsonRejection>,
+    Call { control, path: [name], input }: Call<1, VerifyReplicasRequest>,
 ) -> ApiResult<ReplicaVerification> {
-    respond(replicator(&*control)?.start_verification(&name, parsed(body)?))
+    respond(replicator(&*control)?.start_verification(&name, input?))
 }
 
 async fn verification(
-    State(control): Control,
-    Path(name): Path<String>,
+    Call { control, path: [name], .. }: Call<1>,
 ) -> ApiResult<ReplicaVerification> {
     respond(replicator(&*control)?.verification(&name))
 }
 
 async fn resync(
-    State(control): Control,
-    Path(name): Path<String>,
-    body: Result<Json<ResyncRequest>, JsonRejection>,
+    Call { control, path: [name], input }: Call<1, ResyncRequest>,
 ) -> ApiResult<ReplicationReport> {
-    let request = parsed(body)?;
+    let request = input?;
     respond(replicator(&*control)?.resync(&name, &request).await)
 }

@@ -11,7 +11,7 @@ use quorate_registry::identities::{
     builtin_policies,
 };
 
-use super::reports::{
+use crate::admin_api::identity::{
     AccessKeyInfo, AccessKeyStatus, GroupInfo, InlinePolicy, PoliciesInfo, PolicyInfo,
     PolicyVersionInfo, ProviderInfo, RoleInfo, UserInfo,
 };

@@ -1,0 +1,68 @@
+//! The handlers for the transfer of a bucket to another account.
+
+use quorate_access::audit;
+use quorate_registry::{BucketRecord, OwnerId, Registry, RegistryError};
+
+use crate::admin_api::api::OPERATOR_OWNER_ID;
+use crate::admin_api::bucket_owner::{OwnerReport, SetOwnerRequest};
+use crate::admin_api::dispatch::{Call, Routes};
+use crate::admin_api::endpoints;
+use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
+
+pub(super) fn routes() -> Routes {
+    Routes::new().serve(endpoints::SET_BUCKET_OWNER, set_owner)
+}
+
+/// Describes the settings of a transferred bucket that still depend on the previous owner.
+fn warnings(registry: &Registry, bucket: &BucketRecord, previous: &OwnerId) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if bucket.settings.policy.is_some() && previous.0 != OPERATOR_OWNER_ID {
+        warnings.push(
+            "the bucket policy is unchanged, so it may still give access to the previous owner"
+                .to_owned(),
+        );
+    }
+    for source in registry.buckets() {
+        let logging = source.settings.logging.as_ref();
+        let target = logging.and_then(|logging| registry.bucket(logging.target_bucket.as_str()));
+        let Some(target) = target.filter(|target| target.owner != source.owner) else { continue };
+        if source.id == bucket.id || target.id == bucket.id {
+            warnings.push(format!(
+                "the access logs of {} are not delivered to {} until both have the same owner",
+                source.name, target.name
+            ));
+        }
+    }
+    warnings
+}
+
+async fn set_owner(
+    Call { control, path: [name], input }: Call<1, SetOwnerRequest>,
+) -> ApiResult<OwnerReport> {
+    let SetOwnerRequest { access_key_id } = input?;
+    audit::object(&name, "");
+    let key = control.key(&access_key_id).await?;
+    audit::parameter("owner", &key.owner_id);
+    let (registry, _) = control.identity_registry()?;
+    let missing = || {
+        AdminError::new(ErrorKind::NotFound, format!("bucket '{name}' does not exist"))
+            .next("quorate bucket list")
+    };
+    let before = registry.bucket(&name).ok_or_else(missing)?;
+    let owner = OwnerId(key.owner_id.clone());
+    let after =
+        Box::pin(registry.set_owner(&before, &owner)).await.map_err(|error| match error {
+            RegistryError::NoSuchBucket => missing(),
+            error => {
+                let message = format!("cannot change the owner of bucket '{name}': {error}");
+                AdminError::new(ErrorKind::Unavailable, message).next("quorate status")
+            }
+        })?;
+    Ok(OwnerReport {
+        warnings: warnings(&registry, &after, &before.owner),
+        bucket: name,
+        owner_id: key.owner_id,
+        owner_name: key.name,
+        previous_owner_id: before.owner.0.clone(),
+    })
+}

@@ -1,0 +1,60 @@
+//! The handlers for the export and import of buckets, settings, identities and keys.
+
+use quorate_registry::{ExportError, ExportFile};
+
+use super::sites::registry_error;
+use crate::admin_api::dispatch::{Call, Routes};
+use crate::admin_api::endpoints;
+use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
+use crate::admin_api::export::{ExportRequest, RestoreReport, RestoreRequest};
+
+/// The maximum size of an import request, in bytes.
+const BODY_BYTES_MAX: usize = 256 << 20;
+/// The maximum number of conflicts that an error names.
+const CONFLICTS_LISTED: usize = 10;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .serve(endpoints::EXPORT_CLUSTER, export)
+        .serve(endpoints::IMPORT_CLUSTER, import)
+        .body_limit(BODY_BYTES_MAX)
+}
+
+fn export_error(error: ExportError) -> AdminError {
+    match error {
+        ExportError::Registry(error) => registry_error(&error),
+        error => AdminError::new(ErrorKind::Invalid, error.to_string()),
+    }
+}
+
+async fn export(Call { control, input, .. }: Call<0, ExportRequest>) -> ApiResult<ExportFile> {
+    let (request, (registry, _)) = (input?, control.identity_registry()?);
+    registry.export(request.passphrase.as_deref()).await.map_err(export_error)
+}
+
+async fn import(Call { control, input, .. }: Call<0, RestoreRequest>) -> ApiResult<RestoreReport> {
+    let RestoreRequest { file, passphrase, on_conflict, dry_run } = input?;
+    let (registry, _) = control.identity_registry()?;
+    if let Some(reason) = registry.unready() {
+        return Err(AdminError::new(ErrorKind::Unavailable, reason).next("quorate status"));
+    }
+    let other_secret = passphrase.as_deref().and_then(|it| control.cipher_of_secret(it));
+    let entries = registry.open_export(&file, passphrase.as_deref(), other_secret.as_ref()).await;
+    let plan = registry.plan_restore(entries.map_err(export_error)?, on_conflict);
+    let conflicts: Vec<&str> = plan.conflicts().collect();
+    if !dry_run && !conflicts.is_empty() {
+        let message = format!(
+            "nothing was imported, because entries of this cluster differ from the export ({} in \
+             total): {}",
+            conflicts.len(),
+            conflicts[..conflicts.len().min(CONFLICTS_LISTED)].join(", ")
+        );
+        let next =
+            "list all differences with --dry-run, and then add --overwrite or --keep-existing";
+        return Err(AdminError::new(ErrorKind::Dangerous, message).next(next));
+    }
+    if !dry_run {
+        Box::pin(registry.restore(&plan)).await.map_err(|error| registry_error(&error))?;
+    }
+    Ok(RestoreReport { dry_run, entries: plan.entries })
+}

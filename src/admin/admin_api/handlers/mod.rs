@@ -1,0 +1,36 @@
+//! The handlers of the endpoints that reach the node through `ClusterControl`.
+
+mod bucket_owner;
+mod buckets;
+mod cluster;
+mod credentials;
+mod export;
+mod iam_import;
+mod identity;
+mod imports;
+mod membership;
+mod placements;
+mod rate_limits;
+mod replication;
+mod sites;
+mod targets;
+
+use super::dispatch::Routes;
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .merge(bucket_owner::routes())
+        .merge(buckets::routes())
+        .merge(cluster::routes())
+        .merge(credentials::routes())
+        .merge(export::routes())
+        .merge(iam_import::routes())
+        .merge(identity::routes())
+        .merge(imports::routes())
+        .merge(membership::routes())
+        .merge(placements::routes())
+        .merge(rate_limits::routes())
+        .merge(replication::routes())
+        .merge(sites::routes())
+        .merge(targets::routes())
+}

@@ -1,0 +1,94 @@
+//! The routes that show and change the sites of buckets.
+
+use std::sync::Arc;
+
+use quorate_sync::sites::{
+    BucketPlacement, ConflictAction, ConflictReport, CopiesReport, FailoverReport, FailoverRequest,
+    PlacementError, Placements, SetPlacementRequest, SwitchKind, SwitchReport, SwitchRequest,
+    VerifyCopiesRequest,
+};
+
+use crate::admin_api::control::ClusterControl;
+use crate::admin_api::dispatch::{Call, Routes};
+use crate::admin_api::endpoints;
+use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
+
+impl From<PlacementError> for AdminError {
+    fn from(error: PlacementError) -> Self {
+        let kind = match error {
+            PlacementError::NotFound(_) => ErrorKind::NotFound,
+            PlacementError::Refused(_) => ErrorKind::Conflict,
+            PlacementError::Unavailable { .. } => ErrorKind::Unavailable,
+        };
+        Self::new(kind, error.to_string())
+    }
+}
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .serve(endpoints::LIST_PLACEMENTS, list)
+        .serve(endpoints::GET_PLACEMENT, show)
+        .serve(endpoints::SET_PLACEMENT, configure)
+        .serve(endpoints::SWITCH_BUCKET, switch)
+        .serve(endpoints::CANCEL_SWITCH, cancel_switch)
+        .serve(endpoints::MOVE_BUCKET, move_bucket)
+        .serve(endpoints::VERIFY_COPIES, verify)
+        .serve(endpoints::FAIL_OVER, fail_over)
+        .serve(endpoints::LIST_CONFLICTS, conflicts)
+        .serve(endpoints::DELETE_CONFLICTS, delete_conflicts)
+}
+
+fn placements(control: &Arc<dyn ClusterControl>) -> Result<&Arc<Placements>, AdminError> {
+    let unsupported = || AdminError::new(ErrorKind::NotFound, "this node does not support sites");
+    control.placements().ok_or_else(unsupported)
+}
+
+async fn list(Call { control, .. }: Call) -> ApiResult<Vec<BucketPlacement>> {
+    Ok(placements(&control)?.list().await)
+}
+
+async fn show(Call { control, path: [name], .. }: Call<1>) -> ApiResult<BucketPlacement> {
+    Ok(placements(&control)?.show(&name).await?)
+}
+
+async fn configure(
+    Call { control, path: [name], input }: Call<1, SetPlacementRequest>,
+) -> ApiResult<BucketPlacement> {
+    Ok(placements(&control)?.configure(&name, input?).await?)
+}
+
+async fn switch(
+    Call { control, path: [name], input }: Call<1, SwitchRequest>,
+) -> ApiResult<SwitchReport> {
+    Ok(placements(&control)?.switch(&name, SwitchKind::Switch, input?).await?)
+}
+
+async fn cancel_switch(Call { control, path: [name], .. }: Call<1>) -> ApiResult<BucketPlacement> {
+    Ok(placements(&control)?.cancel_switch(&name).await?)
+}
+
+async fn move_bucket(
+    Call { control, path: [name], input }: Call<1, SwitchRequest>,
+) -> ApiResult<SwitchReport> {
+    Ok(placements(&control)?.switch(&name, SwitchKind::Move, input?).await?)
+}
+
+async fn verify(
+    Call { control, path: [name], input }: Call<1, VerifyCopiesRequest>,
+) -> ApiResult<CopiesReport> {
+    Ok(placements(&control)?.verify(&name, input?).await?)
+}
+
+async fn fail_over(
+    Call { control, input, .. }: Call<0, FailoverRequest>,
+) -> ApiResult<FailoverReport> {
+    Ok(placements(&control)?.fail_over(input?).await?)
+}
+
+async fn conflicts(Call { control, .. }: Call) -> ApiResult<ConflictReport> {
+    Ok(placements(&control)?.conflicts(ConflictAction::List).await?)
+}
+
+async fn delete_conflicts(Call { control, .. }: Call) -> ApiResult<ConflictReport> {
+    Ok(placements(&control)?.conflicts(ConflictAction::Delete).await?)
+}

@@ -1,0 +1,158 @@
+//! The handlers for targets. No response contains a secret.
+
+use std::sync::Arc;
+
+use quorate_registry::identities::Secret;
+use quorate_registry::settings::policy::AccountNumber;
+use quorate_registry::{ALLOW_ACCOUNT_PREFIX, RemoteBucket, Target, TargetError, TargetUrl};
+
+use super::identity::find_account;
+use crate::admin_api::control::ClusterControl;
+use crate::admin_api::dispatch::{Call, Routes};
+use crate::admin_api::endpoints;
+use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
+use crate::admin_api::identity::DeleteQuery;
+use crate::admin_api::targets::{TargetControl, TargetInfo, TargetRequest, TargetTest};
+
+/// The region for which requests to an S3 target are signed by default.
+const DEFAULT_REGION: &str = "us-east-1";
+
+impl TargetRequest {
+    fn parsed_url(&self) -> Result<Option<TargetUrl>, TargetError> {
+        let url = self.url.as_deref().map(str::parse::<TargetUrl>).transpose();
+        url.map_err(|error| TargetError::Invalid(error.to_string()))
+    }
+
+    /// Applies the fields that are set. The registry validates the result.
+    fn apply(&self, target: &mut Target) -> Result<(), TargetError> {
+        let invalid = |problem: &str| Err(TargetError::Invalid(problem.to_owned()));
+        if self.name.as_ref().is_some_and(|name| *name != target.name) {
+            return invalid("a target cannot be renamed, because bucket configurations name it");
+        }
+        if let Some(url) = self.parsed_url()? {
+            target.url = url;
+        }
+        if let (None, Some(bucket)) = (&target.s3, &self.bucket) {
+            let (bucket, region) = (bucket.clone(), DEFAULT_REGION.to_owned());
+            let (access_key_id, secret_access_key) = (String::new(), Secret(String::new()));
+            target.s3 = Some(RemoteBucket { bucket, region, access_key_id, secret_access_key });
+        }
+        let remote_fields =
+            [&self.bucket, &self.region, &self.access_key_id, &self.secret_access_key];
+        let has_event_fields =
+            self.format.is_some() || self.backlog_limit.is_some() || self.overflow.is_some();
+        match &mut target.s3 {
+            Some(_) if has_event_fields => {
+                return invalid("an S3 target has no format, backlog limit or overflow policy");
+            }
+            Some(RemoteBucket { bucket, region, access_key_id, secret_access_key }) => {
+                let fields = [bucket, region, access_key_id, &mut secret_access_key.0];
+                for (field, value) in fields.into_iter().zip(remote_fields) {
+                    value.iter().for_each(|value| field.clone_from(value));
+                }
+            }
+            None if remote_fields.iter().any(|field| field.is_some()) => {
+                return invalid(
+                    "a region and access keys apply only to an S3 target; set a bucket",
+                );
+            }
+            None => {}
+        }
+        let present = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+        if let Some(token) = &self.auth_token {
+            target.auth_token = present(token).map(Secret);
+        }
+        if let Some(pem) = &self.ca_pem {
+            target.ca_pem = present(pem);
+        }
+        self.allow.iter().for_each(|allow| target.allow.clone_from(allow));
+        target.format = self.format.unwrap_or(target.format);
+        target.backlog_limit = self.backlog_limit.unwrap_or(target.backlog_limit);
+        target.overflow = self.overflow.unwrap_or(target.overflow);
+        Ok(())
+    }
+}
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .serve(endpoints::LIST_TARGETS, list)
+        .serve(endpoints::ADD_TARGET, add)
+        .serve(endpoints::GET_TARGET, show)
+        .serve(endpoints::SET_TARGET, change)
+        .serve(endpoints::REMOVE_TARGET, remove)
+        .serve(endpoints::TEST_TARGET, test)
+}
+
+fn operations(control: &dyn ClusterControl) -> Result<&dyn TargetControl, AdminError> {
+    let unsupported = || AdminError::new(ErrorKind::NotFound, "this node does not support targets");
+    control.targets().ok_or_else(unsupported)
+}
+
+/// Returns the request, with each account in its allow list replaced by the account's number.
+fn parse(
+    control: &dyn ClusterControl,
+    input: ApiResult<TargetRequest>,
+) -> Result<TargetRequest, AdminError> {
+    let mut request = input?;
+    let (registry, _) = control.identity_registry()?;
+    for entry in request.allow.iter_mut().flatten() {
+        if let Some(account) = entry.strip_prefix(ALLOW_ACCOUNT_PREFIX) {
+            let number = AccountNumber::of(&find_account(&registry, account)?.0);
+            *entry = format!("{ALLOW_ACCOUNT_PREFIX}{number}");
+        }
+    }
+    Ok(request)
+}
+
+fn find(control: &dyn ClusterControl, name: &str) -> Result<Arc<Target>, AdminError> {
+    let (operations, (registry, _)) = (operations(control)?, control.identity_registry()?);
+    let missing = || operations.target_error(TargetError::NoSuchTarget(name.to_owned()));
+    registry.target(name).ok_or_else(missing)
+}
+
+async fn describe(control: &dyn ClusterControl, target: Arc<Target>) -> ApiResult<TargetInfo> {
+    let report = operations(control)?.describe_targets(&[target]).await?.pop();
+    report.ok_or_else(|| AdminError::new(ErrorKind::Internal, "the report is empty"))
+}
+
+async fn list(Call { control, .. }: Call) -> ApiResult<Vec<TargetInfo>> {
+    let targets = control.identity_registry()?.0.targets();
+    operations(&*control)?.describe_targets(&targets).await
+}
+
+async fn add(Call { control, input, .. }: Call<0, TargetRequest>) -> ApiResult<TargetInfo> {
+    let (operations, request) = (operations(&*control)?, parse(&*control, input)?);
+    let failed = |error| operations.target_error(error);
+    let (Some(name), Some(url)) = (&request.name, request.parsed_url().map_err(failed)?) else {
+        return Err(AdminError::new(ErrorKind::Invalid, "a new target needs a name and a URL"));
+    };
+    let mut target = Target::new(name, url);
+    request.apply(&mut target).map_err(failed)?;
+    let (registry, _) = control.identity_registry()?;
+    let target = Box::pin(registry.add_target(target)).await.map_err(failed)?;
+    describe(&*control, Arc::new(target)).await
+}
+
+async fn show(Call { control, path: [name], .. }: Call<1>) -> ApiResult<TargetInfo> {
+    describe(&*control, find(&*control, &name)?).await
+}
+
+async fn change(
+    Call { control, path: [name], input }: Call<1, TargetRequest>,
+) -> ApiResult<TargetInfo> {
+    let (operations, request) = (operations(&*control)?, parse(&*control, input)?);
+    let (registry, _) = control.identity_registry()?;
+    let changed = Box::pin(registry.update_target(&name, |target| request.apply(target))).await;
+    describe(&*control, Arc::new(changed.map_err(|error| operations.target_error(error))?)).await
+}
+
+async fn test(Call { control, path: [name], .. }: Call<1>) -> ApiResult<TargetTest> {
+    let target = find(&*control, &name)?;
+    operations(&*control)?.test_target(&target).await
+}
+
+async fn remove(Call { control, path: [name], input }: Call<1, DeleteQuery>) -> ApiResult<()> {
+    let query = input?;
+    operations(&*control)?.remove_target(&name, query).await?;
+    Ok(())
+}
