@@ -4,11 +4,10 @@ use clap::Subcommand;
 
 use quorate_admin::admin_api::{
     BucketDetails, BucketInfo, BucketOverview, BucketReport, BucketSummary, CreateBucketRequest,
-    OPERATOR_OWNER_ID, OwnerReport, SetBucketRequest, SetOwnerRequest,
+    OPERATOR_OWNER_ID, OwnerReport, SetBucketRequest, SetOwnerRequest, endpoints,
 };
 use quorate_base::types::{ByteCount, counted};
 use quorate_cluster::tables::Level;
-use quorate_network::client::encode_component;
 use quorate_registry::settings::{
     AccessLogging, KvMode, LogKeyFormat, RateLimits, StorageAmount, StorageClass,
 };
@@ -163,15 +162,15 @@ pub(super) async fn run(
     match command {
         BucketCommand::Create { name, level, n, owner, kv } => {
             let request = CreateBucketRequest { name, level, n, owner, kv: kv.into() };
-            let bucket: BucketInfo = admin.post("/v1/buckets", &request).await?;
+            let bucket = admin.call(endpoints::CREATE_BUCKET, [], &request).await?;
             Report::formatted(output, &bucket, |it| render_bucket(it, &RateLimits::default()))
         }
         BucketCommand::List => {
-            let buckets: Vec<BucketSummary> = admin.get("/v1/buckets").await?;
+            let buckets = admin.get(endpoints::LIST_BUCKETS).await?;
             Report::formatted(output, &buckets, |buckets| render_buckets(buckets))
         }
         BucketCommand::Info { name } => {
-            let overview: BucketOverview = admin.get(&path(&name)).await?;
+            let overview = admin.call(endpoints::GET_BUCKET, [&name], &()).await?;
             let report =
                 Report::formatted(output, &overview, |BucketOverview { report, values }| {
                     let BucketReport { details, rate_limits, logging, website } = report;
@@ -191,9 +190,9 @@ pub(super) async fn run(
             let (max_bytes, max_objects) = (quota.quota, quota.max_objects);
             let request = SetBucketRequest { level, class, max_bytes, max_objects };
             let change = rate_limits.change()?;
-            let mut summary: BucketSummary = admin.patch(&path(&name), &request).await?;
+            let mut summary = admin.call(endpoints::SET_BUCKET, [&name], &request).await?;
             if !change.is_empty() {
-                summary = admin.patch(&format!("{}/rate-limits", path(&name)), &change).await?;
+                summary = admin.call(endpoints::SET_BUCKET_RATE_LIMITS, [&name], &change).await?;
             }
             let render = if level.is_some() { render_level_change } else { render_bucket };
             let report =
@@ -205,23 +204,19 @@ pub(super) async fn run(
         }
         BucketCommand::SetOwner { name, owner } => {
             let request = SetOwnerRequest { access_key_id: owner };
-            let report: OwnerReport = admin.post(&(path(&name) + "/owner"), &request).await?;
+            let report = admin.call(endpoints::SET_BUCKET_OWNER, [&name], &request).await?;
             Report::formatted(output, &report, render_owner)
         }
         BucketCommand::Import(args) => {
             Box::pin(super::bucket_import::run(admin, args, output)).await
         }
         BucketCommand::Delete { name } => {
-            admin.delete(&path(&name)).await?;
+            admin.call(endpoints::DELETE_BUCKET, [&name], &()).await?;
             Report::formatted(output, &serde_json::json!({ "deleted": name }), |_| {
                 format!("Deleted bucket {name}.\n")
             })
         }
     }
-}
-
-fn path(name: &str) -> String {
-    format!("/v1/buckets/{}", encode_component(name))
 }
 
 fn render_owner(report: &OwnerReport) -> String {

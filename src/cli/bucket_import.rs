@@ -6,10 +6,11 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Subcommand;
 
-use quorate_admin::admin_api::{CancelImportRequest, StartImportReport, StartImportRequest};
+use quorate_admin::admin_api::{
+    CancelImportRequest, StartImportReport, StartImportRequest, endpoints,
+};
 use quorate_base::env::{Clock, OsClock};
 use quorate_base::types::{ByteCount, counted};
-use quorate_network::client::encode_component;
 use quorate_sync::bucket_import::{CancelReport, ImportPhase, ImportStatus, PassCounts};
 
 use super::OutputFormat;
@@ -81,10 +82,6 @@ enum ImportCommand {
     },
 }
 
-fn path(name: &str) -> String {
-    format!("/v1/buckets/{}/import", encode_component(name))
-}
-
 /// Runs `quorate bucket import`.
 pub(super) async fn run(
     admin: &AdminClient,
@@ -95,7 +92,7 @@ pub(super) async fn run(
     let Some(command) = command else {
         let (name, from) = name.zip(from).context("specify a bucket and --from TARGET")?;
         let request = StartImportRequest { from, owner, bandwidth, manual_finish, again };
-        let report: StartImportReport = admin.post(&path(&name), &request).await?;
+        let report = admin.call(endpoints::START_IMPORT, [&name], &request).await?;
         return Report::formatted(output, &report, render_start);
     };
     anyhow::ensure!(
@@ -109,22 +106,22 @@ pub(super) async fn run(
     );
     match command {
         ImportCommand::Status { name: None } => {
-            let all: Vec<ImportStatus> = admin.get("/v1/imports").await?;
+            let all = admin.get(endpoints::LIST_IMPORTS).await?;
             Report::formatted(output, &all, |all| render_list(all))
         }
-        ImportCommand::Status { name: Some(name) } => {
-            Report::formatted(output, &admin.get::<ImportStatus>(&path(&name)).await?, render)
-        }
+        ImportCommand::Status { name: Some(name) } => Report::formatted(
+            output,
+            &admin.call(endpoints::GET_IMPORT, [&name], &()).await?,
+            render,
+        ),
         ImportCommand::Wait { name, timeout } => wait(admin, &name, timeout, output).await,
         ImportCommand::Finish { name, timeout } => {
-            let (finish, empty) = (format!("{}/finish", path(&name)), serde_json::json!({}));
-            let _: ImportStatus = admin.post(&finish, &empty).await?;
+            admin.call(endpoints::FINISH_IMPORT, [&name], &()).await?;
             wait(admin, &name, timeout, output).await
         }
         ImportCommand::Cancel { name, force } => {
-            let (cancel, request) =
-                (format!("{}/cancel", path(&name)), CancelImportRequest { force });
-            let report: CancelReport = admin.post(&cancel, &request).await?;
+            let request = CancelImportRequest { force };
+            let report = admin.call(endpoints::CANCEL_IMPORT, [&name], &request).await?;
             let exit = if report.cancelled { Exit::Ok } else { Exit::Failed };
             Ok(Report::formatted(output, &report, |it| render_cancel(&name, it))?.exit(exit))
         }
@@ -140,7 +137,7 @@ async fn wait(
     let clock = OsClock::new();
     let deadline = timeout.map(|seconds| clock.monotonic() + Duration::from_secs(seconds));
     loop {
-        let status: ImportStatus = admin.get(&path(name)).await?;
+        let status = admin.call(endpoints::GET_IMPORT, [name], &()).await?;
         let exit = match status.state {
             ImportPhase::Finished | ImportPhase::Ready => Exit::Ok,
             ImportPhase::Cancelled => Exit::Failed,

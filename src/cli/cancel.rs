@@ -6,7 +6,7 @@ use std::io::{IsTerminal, Write};
 use anyhow::bail;
 use clap::Args;
 
-use quorate_admin::admin_api::{AdminError, ClusterStatus, CommitRequest, ErrorKind};
+use quorate_admin::admin_api::{AdminError, CommitRequest, ErrorKind, endpoints};
 use quorate_cluster::membership::Liveness;
 use quorate_topology::PlanReport;
 
@@ -47,12 +47,12 @@ pub(super) async fn run(
         }
         Err(error) => return Err(error),
     }
-    let layout = admin.post("/v1/layout/cancel", &CommitRequest { force: args.force }).await?;
+    let layout = admin.call(endpoints::CANCEL, [], &CommitRequest { force: args.force }).await?;
     report_commit(admin, layout, &args.wait_args, output).await
 }
 
 async fn preview(admin: &AdminClient) -> anyhow::Result<PlanReport> {
-    admin.post("/v1/layout/cancel/plan", &serde_json::json!({})).await
+    admin.call(endpoints::CANCEL_PLAN, [], &()).await
 }
 
 fn is_unknown_route(error: &anyhow::Error) -> bool {
@@ -80,7 +80,7 @@ async fn review(admin: &AdminClient, plan: &PlanReport, args: &CancelArgs) -> an
 /// node offers no cancellation plan and performs no safety check. When it cancels, it drops new
 /// members that are down.
 async fn review_without_plan(admin: &AdminClient, args: &CancelArgs) -> anyhow::Result<()> {
-    let status: ClusterStatus = admin.get("/v1/status").await?;
+    let status = admin.get(endpoints::STATUS).await?;
     if args.force || status.nodes.iter().all(|node| node.liveness == Liveness::Up) {
         return Ok(());
     }

@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use bytes::Bytes;
-use http::{Method, Uri};
-use serde::Serialize;
+use http::{Method, StatusCode, Uri};
 use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
 
-use quorate_admin::admin_api::AdminError;
+use quorate_admin::admin_api::{self, AdminError, Input, InputKind, Operation};
 use quorate_base::env::OsClock;
 use quorate_network::client::{
     Authorization, Client, ClientRequest, Endpoint, HttpResponse, TransportError, Trust,
+    encode_component,
 };
 use quorate_node::config::Secret;
 
@@ -54,42 +55,23 @@ impl AdminClient {
         Self { client: self.client.patient(timeout), ..self }
     }
 
-    /// Sends a GET request to `path` and parses the JSON response.
-    pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
-        self.parse_response(self.request_body(Method::GET, path, Bytes::new()).await?)
-    }
-
-    /// Sends `body` as JSON in a POST request and parses the JSON response.
-    pub(super) async fn post<B: Serialize, T: DeserializeOwned>(
+    /// Calls an endpoint that has neither path parameters nor an input.
+    pub(super) async fn get<R: DeserializeOwned>(
         &self,
-        path: &str,
-        body: &B,
-    ) -> anyhow::Result<T> {
-        let body = serde_json::to_vec(body)?;
-        self.parse_response(self.request_body(Method::POST, path, body.into()).await?)
+        endpoint: admin_api::Endpoint<0, (), R>,
+    ) -> anyhow::Result<R> {
+        self.call(endpoint, [], &()).await
     }
 
-    /// Sends `body` as JSON in a PATCH request and parses the JSON response.
-    pub(super) async fn patch<B: Serialize, T: DeserializeOwned>(
+    /// Calls an endpoint with its unencoded path parameters and its query or body.
+    pub(super) async fn call<const N: usize, I: Input, R: DeserializeOwned>(
         &self,
-        path: &str,
-        body: &B,
-    ) -> anyhow::Result<T> {
-        let body = serde_json::to_vec(body)?;
-        self.parse_response(self.request_body(Method::PATCH, path, body.into()).await?)
-    }
-
-    /// Sends a DELETE request to `path`.
-    pub(super) async fn delete(&self, path: &str) -> anyhow::Result<()> {
-        self.request_body(Method::DELETE, path, Bytes::new()).await.map(drop)
-    }
-
-    /// Sends a DELETE request to `path` and parses the JSON response.
-    pub(super) async fn delete_with_response<T: DeserializeOwned>(
-        &self,
-        path: &str,
-    ) -> anyhow::Result<T> {
-        self.parse_response(self.request_body(Method::DELETE, path, Bytes::new()).await?)
+        endpoint: admin_api::Endpoint<N, I, R>,
+        path: [&str; N],
+        input: &I::Value,
+    ) -> anyhow::Result<R> {
+        let input = serde_json::to_vec(input)?;
+        self.parse_response(self.request_body(endpoint.operation, &path, input).await?)
     }
 
     /// Runs the health check at `path`. If the check fails, the error gives the reason.
@@ -116,8 +98,18 @@ impl AdminClient {
     }
 
     /// Sends a request and returns the response body, or the API's error if the request failed.
-    async fn request_body(&self, method: Method, path: &str, body: Bytes) -> anyhow::Result<Bytes> {
-        let response = self.send(method, path, body).await?;
+    async fn request_body(
+        &self,
+        operation: &Operation,
+        path: &[&str],
+        input: Vec<u8>,
+    ) -> anyhow::Result<Bytes> {
+        let (target, body) = encode_request(operation, path, input)?;
+        let response = self.send(operation.method.clone(), &target, body).await?;
+        if response.status.is_success() && operation.status == StatusCode::NO_CONTENT {
+            // The response type is `()`, which JSON represents as `null`.
+            return Ok(Bytes::from_static(b"null"));
+        }
         if response.status.is_success() {
             return Ok(response.body);
         }
@@ -146,6 +138,43 @@ impl AdminClient {
             transport_error(&error, (&self.endpoint, &method), ("the admin API", next))
         })
     }
+}
+
+/// Returns the target and the body of a request, given its path parameters and its input as JSON.
+fn encode_request(
+    operation: &Operation,
+    path: &[&str],
+    input: Vec<u8>,
+) -> anyhow::Result<(String, Bytes)> {
+    let mut parameters = path.iter().copied();
+    let segments = operation.path.split('/').map(|segment| match segment.starts_with('{') {
+        true => encode_component(parameters.next().unwrap_or_default()),
+        false => segment.to_owned(),
+    });
+    let target = segments.collect::<Vec<_>>().join("/");
+    Ok(match operation.input {
+        InputKind::Body | InputKind::OptionalBody => (target, input.into()),
+        InputKind::Query => (target + &query_string(&input)?, Bytes::new()),
+        // Some proxies reject a POST request that has no content length.
+        InputKind::None if operation.method == Method::POST => (target, Bytes::from_static(b"{}")),
+        InputKind::None => (target, Bytes::new()),
+    })
+}
+
+/// Converts a JSON object to a query string. Unset options are omitted, because a node of an
+/// earlier release rejects parameters that it does not know.
+fn query_string(json: &[u8]) -> anyhow::Result<String> {
+    let mut query = String::new();
+    for (name, value) in serde_json::from_slice::<Map<String, Value>>(json)? {
+        let value = match value {
+            Value::Null | Value::Bool(false) => continue,
+            Value::String(text) => text,
+            other => other.to_string(),
+        };
+        let separator = if query.is_empty() { '?' } else { '&' };
+        query += &format!("{separator}{name}={}", encode_component(&value));
+    }
+    Ok(query)
 }
 
 /// Returns the text to append to an error when the outcome of the request is unknown. The text is
@@ -187,7 +216,20 @@ mod tests {
     use std::net::TcpListener;
     use std::time::Duration;
 
-    use super::AdminClient;
+    use quorate_admin::admin_api::endpoints;
+
+    use super::{AdminClient, encode_request};
+
+    #[test]
+    fn parameters_are_encoded_and_unset_options_are_omitted() {
+        let query = br#"{"a":null,"b":"x&y","c":false,"d":true}"#.to_vec();
+
+        let (target, body) =
+            encode_request(endpoints::DELETE_USER.operation, &["-", "a/b"], query).unwrap();
+
+        assert_eq!(target, "/v1/accounts/-/users/a%2Fb?b=x%26y&d=true");
+        assert!(body.is_empty());
+    }
 
     #[test]
     fn admin_url_scheme_is_optional() {
@@ -205,9 +247,9 @@ mod tests {
         let url = format!("http://{}", silent.local_addr().unwrap());
         let client = AdminClient::new(&url, None).unwrap().with_timeout(Duration::from_millis(50));
 
-        let delete_error = client.delete("/v1/buckets/b").await.unwrap_err().to_string();
-        let get_error =
-            client.get::<serde_json::Value>("/v1/buckets").await.unwrap_err().to_string();
+        let delete_error =
+            client.call(endpoints::DELETE_BUCKET, ["b"], &()).await.unwrap_err().to_string();
+        let get_error = client.get(endpoints::LIST_BUCKETS).await.unwrap_err().to_string();
 
         assert!(
             delete_error.contains("did not respond")

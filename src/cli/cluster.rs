@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
-use quorate_admin::admin_api::{ClusterStatus, InitReport, InitRequest};
+use quorate_admin::admin_api::{ClusterStatus, InitReport, InitRequest, endpoints};
 use quorate_base::env::{Clock, OsClock};
 use quorate_cluster::membership::Liveness;
 
@@ -58,7 +58,7 @@ pub(super) async fn run(
     };
     let request = InitRequest { expect, wait_seconds: wait };
     let report: InitReport = tokio::select! {
-        report = admin.post("/v1/cluster/init", &request) => report?,
+        report = admin.call(endpoints::INIT, [], &request) => report?,
         never = report_missing_nodes(admin, expect) => match never {},
     };
     Report::formatted(output, &report, render_init_report)
@@ -71,7 +71,7 @@ async fn report_missing_nodes(admin: &AdminClient, expected: u32) -> Infallible 
     let mut last_line = None;
     loop {
         clock.sleep(POLL_INTERVAL).await;
-        let Ok(status) = admin.get::<ClusterStatus>("/v1/status").await else { continue };
+        let Ok(status) = admin.get(endpoints::STATUS).await else { continue };
         let line = waiting_line(&status, expected);
         if line != last_line {
             last_line = line;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
-use quorate_admin::admin_api::{DiskChange, DiskInfo, DisksReport};
+use quorate_admin::admin_api::{DiskChange, DiskInfo, DisksReport, endpoints};
 use quorate_base::env::{Clock, OsClock};
 use quorate_node::config::parse_duration;
 use quorate_store::DiskCondition;
@@ -14,7 +14,6 @@ use super::client::AdminClient;
 use super::report::{Exit, Report};
 use super::table::{Table, or_dash};
 
-const PATH: &str = "/v1/disks";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Subcommand, Debug)]
@@ -55,7 +54,9 @@ pub(super) async fn run(
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let (change, wait, timeout) = match command {
-        DiskCommand::List => return Report::formatted(output, &admin.get(PATH).await?, render),
+        DiskCommand::List => {
+            return Report::formatted(output, &admin.get(endpoints::DISKS).await?, render);
+        }
         DiskCommand::Retire { disk, cancel: true, .. } => (DiskChange::Keep(disk), false, None),
         DiskCommand::Retire { disk, wait, timeout, .. } => {
             (DiskChange::Retire(disk), wait, timeout)
@@ -64,7 +65,7 @@ pub(super) async fn run(
             (DiskChange::Replace(folder), wait, timeout)
         }
     };
-    let mut report: DisksReport = admin.post(PATH, &change).await?;
+    let mut report = admin.call(endpoints::CHANGE_DISK, [], &change).await?;
     let clock = OsClock::new();
     let deadline = timeout.map(|timeout| clock.monotonic() + timeout);
     while wait && report.disks.iter().any(|disk| disk.state == DiskCondition::Retiring) {
@@ -72,7 +73,7 @@ pub(super) async fn run(
             return Ok(Report::formatted(output, &report, render)?.exit(Exit::Warn));
         }
         clock.sleep(POLL_INTERVAL).await;
-        report = admin.get(PATH).await?;
+        report = admin.get(endpoints::DISKS).await?;
     }
     Report::formatted(output, &report, render)
 }

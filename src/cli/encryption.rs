@@ -7,8 +7,8 @@ use clap::Subcommand;
 use serde::Serialize;
 
 use quorate_admin::admin_api::{
-    AdminError, BucketInfo, EncryptionChange, EncryptionReport, ErrorKind, KeyUsage,
-    KeyUsageReport, RetireReport, RetireRequest, RewrapReport, RewrapRequest,
+    AdminError, EncryptionChange, EncryptionReport, ErrorKind, KeyUsage, KeyUsageQuery,
+    KeyUsageReport, RetireRequest, RewrapRequest, endpoints,
 };
 use quorate_base::types::counted;
 use quorate_catalog::{Dependents, KeyGeneration, KeySource};
@@ -110,7 +110,7 @@ pub(super) async fn run(
             // records.
             let request = RetireRequest { name, generation, force: lose_what_it_opens };
             let admin = admin.with_timeout(COUNT_TIMEOUT);
-            let report: RetireReport = admin.post("/v1/encryption/retire", &request).await?;
+            let report = admin.call(endpoints::RETIRE, [], &request).await?;
             return Report::formatted(output, &report, |report| {
                 render_retired(&request, &report.lost)
             });
@@ -120,7 +120,7 @@ pub(super) async fn run(
         EncryptionCommand::Create { name } => EncryptionChange::Create { name },
         EncryptionCommand::Rotate { name } => EncryptionChange::Rotate { name },
     };
-    let report: EncryptionReport = admin.post("/v1/encryption", &change).await?;
+    let report = admin.call(endpoints::CHANGE_ENCRYPTION, [], &change).await?;
     Report::formatted(output, &report, render)
 }
 
@@ -133,13 +133,17 @@ async fn list(
     full: Option<FullCount>,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let encryption: EncryptionReport = admin.get("/v1/encryption").await?;
+    let encryption = admin.get(endpoints::ENCRYPTION).await?;
     let usage = match full {
-        Some(FullCount) => admin.with_timeout(COUNT_TIMEOUT).get("/v1/encryption/usage").await?,
+        Some(FullCount) => {
+            let query = KeyUsageQuery { seconds: None };
+            admin.with_timeout(COUNT_TIMEOUT).call(endpoints::KEY_USAGE, [], &query).await?
+        }
         // The keys are still listed if the count fails, as it does on a node that runs an earlier
         // release.
         None => {
-            match admin.get(&format!("/v1/encryption/usage?seconds={QUICK_COUNT_SECONDS}")).await {
+            let query = KeyUsageQuery { seconds: Some(QUICK_COUNT_SECONDS) };
+            match admin.call(endpoints::KEY_USAGE, [], &query).await {
                 Ok(usage) => usage,
                 Err(error) => KeyUsageReport { in_use: Vec::new(), gaps: vec![error.to_string()] },
             }
@@ -161,8 +165,8 @@ async fn rewrap(admin: &AdminClient, bucket: Option<String>) -> anyhow::Result<R
     let buckets = match bucket {
         Some(bucket) => vec![bucket],
         None => {
-            let all: Vec<BucketInfo> = admin.get("/v1/buckets").await?;
-            all.into_iter().map(|bucket| bucket.name).collect()
+            let all = admin.get(endpoints::LIST_BUCKETS).await?;
+            all.into_iter().map(|summary| summary.bucket.name).collect()
         }
     };
     let mut total = RewrapTotals::default();
@@ -192,7 +196,7 @@ async fn rewrap_pass(admin: &AdminClient, bucket: &str) -> anyhow::Result<Rewrap
     let (mut pass, mut after) = (RewrapTotals::default(), None);
     loop {
         let request = RewrapRequest { bucket: bucket.to_owned(), after };
-        let page: RewrapReport = admin.post("/v1/encryption/rewrap", &request).await?;
+        let page = admin.call(endpoints::REWRAP, [], &request).await?;
         pass.seen += page.seen;
         pass.rewrapped += page.rewrapped;
         pass.left.extend(page.left.into_iter().map(|left| format!("{bucket}/{left}")));

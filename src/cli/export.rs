@@ -9,7 +9,7 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use serde_json::json;
 
-use quorate_admin::admin_api::{ExportRequest, RestoreReport, RestoreRequest};
+use quorate_admin::admin_api::{ExportRequest, RestoreReport, RestoreRequest, endpoints};
 use quorate_registry::{ExportFile, ExportProtection, OnConflict, RestoreAction};
 
 use super::OutputFormat;
@@ -104,7 +104,7 @@ pub(super) async fn export(
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let request = ExportRequest { passphrase: passphrase(args.passphrase_file.as_deref())? };
-    let file: ExportFile = admin.post("/v1/cluster/export", &request).await?;
+    let file = admin.call(endpoints::EXPORT_CLUSTER, [], &request).await?;
     let mut stderr = std::io::stderr();
     if file.protection == ExportProtection::ClusterSecret {
         let note = "note: an import of this export needs this cluster's cluster.secret; store that \
@@ -145,7 +145,7 @@ pub(super) async fn import(
     };
     let passphrase = passphrase(args.passphrase_file.as_deref())?;
     let request = RestoreRequest { file, passphrase, on_conflict, dry_run: args.dry_run };
-    let report: RestoreReport = admin.post("/v1/cluster/import", &request).await?;
+    let report = admin.call(endpoints::IMPORT_CLUSTER, [], &request).await?;
     let has_conflicts = report.entries.iter().any(|it| it.action == RestoreAction::Conflict);
     let exit = if has_conflicts { Exit::Warn } else { Exit::Ok };
     Ok(Report::formatted(output, &report, render)?.exit(exit))

@@ -1,6 +1,6 @@
 //! The `quorate hints` command, which shows pending hinted handoffs.
 
-use quorate_admin::admin_api::HintsReport;
+use quorate_admin::admin_api::{HintsReport, endpoints};
 use quorate_cluster::membership::Liveness;
 
 use super::OutputFormat;
@@ -10,7 +10,7 @@ use super::table::{Table, format_duration, or_dash};
 
 /// Runs `quorate hints`.
 pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
-    let report: HintsReport = admin.get("/v1/hints").await?;
+    let report = admin.get(endpoints::HINTS).await?;
     Report::formatted(output, &report, render)
 }
 

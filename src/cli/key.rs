@@ -4,9 +4,8 @@
 use clap::Subcommand;
 
 use quorate_admin::admin_api::{
-    BucketInfo, CreateKeyRequest, GrantRequest, KeyCreated, KeyReport, SetKeyRequest,
+    CreateKeyRequest, DeleteQuery, GrantRequest, KeyCreated, KeyReport, SetKeyRequest, endpoints,
 };
-use quorate_network::client::encode_component;
 use quorate_registry::settings::{Right, Rights};
 
 use super::OutputFormat;
@@ -104,19 +103,19 @@ pub(super) async fn run(
     match command {
         KeyCommand::Create { name, access_key_id, secret_access_key } => {
             let request = CreateKeyRequest { name, access_key_id, secret_access_key };
-            let key: KeyCreated = admin.post("/v1/keys", &request).await?;
+            let key = admin.call(endpoints::CREATE_KEY, [], &request).await?;
             Report::formatted(output, &key, render_new_secret)
         }
         KeyCommand::List => {
-            let keys: Vec<KeyReport> = admin.get("/v1/keys").await?;
+            let keys = admin.get(endpoints::LIST_KEYS).await?;
             Report::formatted(output, &keys, |keys| render_keys(keys))
         }
         KeyCommand::Info { access_key_id } => {
-            let key: KeyReport = admin.get(&path(&access_key_id)).await?;
+            let key = admin.call(endpoints::GET_KEY, [&access_key_id], &()).await?;
             Report::formatted(output, &key, |key| render_keys(std::slice::from_ref(key)))
         }
         KeyCommand::Set { access_key_id, quota, rate_limits } => {
-            let key = set_limits(admin, &path(&access_key_id), quota, rate_limits).await?;
+            let key = set_limits(admin, &access_key_id, quota, rate_limits).await?;
             Report::formatted(output, &key, |key| render_keys(std::slice::from_ref(key)))
         }
         KeyCommand::Grant { access_key_id, bucket, read, write, owner } => {
@@ -131,13 +130,11 @@ pub(super) async fn run(
             change_grant(admin, &bucket, request, output).await
         }
         KeyCommand::Rotate { access_key_id } => {
-            let path = format!("{}/rotate", path(&access_key_id));
-            let key: KeyCreated = admin.post(&path, &serde_json::json!({})).await?;
+            let key = admin.call(endpoints::ROTATE_KEY, [&access_key_id], &()).await?;
             Report::formatted(output, &key, render_new_secret)
         }
         KeyCommand::Delete { access_key_id, force } => {
-            let query = if force { "?force=true" } else { "" };
-            admin.delete(&format!("{}{query}", path(&access_key_id))).await?;
+            admin.call(endpoints::DELETE_KEY, [&access_key_id], &DeleteQuery { force }).await?;
             Report::formatted(output, &serde_json::json!({ "deleted": access_key_id }), |_| {
                 format!("Deleted credential {access_key_id}.\n")
             })
@@ -145,22 +142,22 @@ pub(super) async fn run(
     }
 }
 
-/// Changes the quota and the rate limits of the credential at `path`, and returns the credential.
+/// Changes the quota and the rate limits of a credential, and returns the credential.
 async fn set_limits(
     admin: &AdminClient,
-    path: &str,
+    access_key_id: &str,
     quota: QuotaArgs,
     rate_limits: RateLimitArgs,
 ) -> anyhow::Result<KeyReport> {
     let change = rate_limits.change()?;
     if quota.is_given() {
         let request = SetKeyRequest { max_bytes: quota.quota, max_objects: quota.max_objects };
-        let key: KeyReport = admin.patch(path, &request).await?;
+        let key = admin.call(endpoints::SET_KEY, [access_key_id], &request).await?;
         if change.is_empty() {
             return Ok(key);
         }
     }
-    let key: KeyReport = admin.patch(&format!("{path}/rate-limits"), &change).await?;
+    let key = admin.call(endpoints::SET_KEY_RATE_LIMITS, [access_key_id], &change).await?;
     Ok(key)
 }
 
@@ -170,8 +167,7 @@ async fn change_grant(
     request: GrantRequest,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let path = format!("/v1/buckets/{}/grants", encode_component(bucket));
-    let bucket: BucketInfo = admin.patch(&path, &request).await?;
+    let bucket = admin.call(endpoints::CHANGE_GRANT, [bucket], &request).await?;
     Report::formatted(output, &bucket, |bucket| {
         let mut grants = bucket.grants.iter();
         let key = &request.access_key_id;
@@ -191,10 +187,6 @@ async fn change_grant(
 /// Formats permissions as a comma-separated list.
 pub(super) fn format_rights(rights: &[Right]) -> String {
     rights.iter().map(Right::to_string).collect::<Vec<_>>().join(",")
-}
-
-fn path(access_key_id: &str) -> String {
-    format!("/v1/keys/{}", encode_component(access_key_id))
 }
 
 fn render_new_secret(key: &KeyCreated) -> String {

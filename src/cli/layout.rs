@@ -4,7 +4,7 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 
-use quorate_admin::admin_api::{ClusterStatus, CommitRequest};
+use quorate_admin::admin_api::{CommitRequest, endpoints};
 use quorate_base::types::{ByteCount, Zone, counted};
 use quorate_topology::{
     DOUBLING_COMMAND, LayoutInfo, MemberPlan, PlanReport, RANGE_PLAN_DESCRIPTION, StageRequest,
@@ -124,43 +124,42 @@ pub(super) async fn run(
     command: LayoutCommand,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let empty_body = serde_json::json!({});
     match command {
         LayoutCommand::Show => {
-            let layout: LayoutInfo = admin.get("/v1/layout").await?;
+            let layout = admin.get(endpoints::LAYOUT).await?;
             Report::formatted(output, &layout, render)
         }
         LayoutCommand::Stage(command) => {
             let layout: LayoutInfo = match command.into_changes() {
-                Some(wishes) => admin.post("/v1/layout/stage", &StageRequest { wishes }).await?,
-                None => admin.post("/v1/layout/stage/double-partitions", &empty_body).await?,
+                Some(wishes) => admin.call(endpoints::STAGE, [], &StageRequest { wishes }).await?,
+                None => admin.call(endpoints::STAGE_DOUBLING, [], &()).await?,
             };
             Report::formatted(output, &layout, |layout| {
                 format!("{}Next: quorate layout plan\n", staged(&layout.staged))
             })
         }
         LayoutCommand::Plan => {
-            let plan: PlanReport = admin.get("/v1/layout/plan").await?;
+            let plan = admin.get(endpoints::PLAN).await?;
             Report::formatted(output, &plan, |plan| render_plan(plan) + next_command(plan))
         }
         LayoutCommand::Commit(CommitArgs { force, wait_args }) => {
             if force {
                 // A forced commit may lose data, so the plan is shown even if the operator did not
                 // run `layout plan`.
-                let plan: PlanReport = admin.get("/v1/layout/plan").await?;
+                let plan = admin.get(endpoints::PLAN).await?;
                 drop(write!(std::io::stderr(), "{}", render_plan(&plan)));
             }
             let request = CommitRequest { force };
-            let layout = admin.post("/v1/layout/commit", &request).await?;
+            let layout = admin.call(endpoints::COMMIT, [], &request).await?;
             report_commit(admin, layout, &wait_args, output).await
         }
         LayoutCommand::Clear => {
-            let layout: LayoutInfo = admin.post("/v1/layout/clear", &empty_body).await?;
+            let layout = admin.call(endpoints::CLEAR, [], &()).await?;
             Report::formatted(output, &layout, |layout| staged(&layout.staged))
         }
         LayoutCommand::Cancel(args) => cancel::run(admin, args, output).await,
         LayoutCommand::History => {
-            let layout: LayoutInfo = admin.get("/v1/layout").await?;
+            let layout = admin.get(endpoints::LAYOUT).await?;
             Report::formatted(output, &layout.history, |_| history(&layout))
         }
     }
@@ -182,8 +181,8 @@ pub(super) async fn report_commit(
         });
     }
     wait_args.wait_for_rebalance(admin).await?;
-    let now: LayoutInfo = admin.get("/v1/layout").await?;
-    let status: ClusterStatus = admin.get("/v1/status").await?;
+    let now = admin.get(endpoints::LAYOUT).await?;
+    let status = admin.get(endpoints::STATUS).await?;
     let (text, exit) =
         describe_outcome(&layout, &now, status.data_at_risk().map(|it| it.summary.as_str()));
     Ok(Report::formatted(output, &now, |_| text)?.exit(exit))

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 
-use quorate_admin::admin_api::LossReport;
+use quorate_admin::admin_api::{LossReport, endpoints};
 use quorate_base::types::counted;
 
 use super::OutputFormat;
@@ -25,10 +25,8 @@ pub(super) async fn run(
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let report: LossReport = match command {
-        LossCommand::List => admin.get("/v1/losses").await?,
-        LossCommand::Acknowledge => {
-            admin.post("/v1/losses/acknowledge", &serde_json::json!({})).await?
-        }
+        LossCommand::List => admin.get(endpoints::LOSSES).await?,
+        LossCommand::Acknowledge => admin.call(endpoints::ACKNOWLEDGE_LOSSES, [], &()).await?,
     };
     Report::formatted(output, &report, render)
 }

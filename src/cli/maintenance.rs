@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use quorate_admin::admin_api::MaintenanceRequest;
+use quorate_admin::admin_api::{MaintenanceRequest, endpoints};
 use quorate_cluster::membership::Liveness;
 use quorate_node::config::parse_duration;
 use quorate_topology::{HealingMember, HealingReport};
@@ -32,7 +32,7 @@ pub(super) struct MaintenanceArgs {
 
 /// Runs `quorate node list`.
 pub(super) async fn list(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
-    let report: HealingReport = admin.get("/v1/nodes").await?;
+    let report = admin.get(endpoints::LIST_NODES).await?;
     Report::formatted(output, &report, render)
 }
 
@@ -44,8 +44,8 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     let period = period.filter(|_| !end).unwrap_or_default();
     let seconds = period.as_secs().saturating_add(u64::from(period.subsec_nanos() > 0));
-    let path = format!("/v1/nodes/{node}/maintenance");
-    let report: HealingReport = admin.post(&path, &MaintenanceRequest { seconds }).await?;
+    let report =
+        admin.call(endpoints::SET_MAINTENANCE, [&node], &MaintenanceRequest { seconds }).await?;
     let text = match seconds {
         0 => format!("{node} is not in maintenance. Self-healing applies to it.\n"),
         _ => format!(

@@ -6,11 +6,9 @@ use std::io::{IsTerminal, Write};
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 
-use quorate_admin::admin_api::{
-    AdminError, ClusterStatus, CommitRequest, ErrorKind, RebuildApproval,
-};
+use quorate_admin::admin_api::{AdminError, CommitRequest, ErrorKind, RebuildApproval, endpoints};
 use quorate_cluster::membership::Liveness;
-use quorate_topology::{LayoutInfo, PlanReport, StageRequest};
+use quorate_topology::{PlanReport, StageRequest};
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -115,7 +113,7 @@ pub(super) async fn run(
         NodeCommand::List => return maintenance::list(admin, output).await,
         NodeCommand::Maintenance(args) => return maintenance::run(admin, args, output).await,
         NodeCommand::Rebuild { node, yes: _ } => {
-            let approval = admin.post(&format!("/v1/nodes/{node}/rebuild"), &()).await?;
+            let approval = admin.call(endpoints::APPROVE_REBUILD, [&node], &()).await?;
             return Report::formatted(output, &approval, render_approval);
         }
     };
@@ -137,19 +135,19 @@ pub(super) async fn run(
         }
         check_unchanged(&plan, &preview_plan(admin, &request).await?)?;
     }
-    let staged: LayoutInfo = admin.post("/v1/layout/stage", &request).await?;
+    let staged = admin.call(endpoints::STAGE, [], &request).await?;
     if staged.staged != plan.staged {
         bail!("another client staged other changes at the same time\nNext: quorate layout plan");
     }
     let request = CommitRequest { force: confirmation.force };
-    let layout = admin.post("/v1/layout/commit", &request).await?;
+    let layout = admin.call(endpoints::COMMIT, [], &request).await?;
     report_commit(admin, layout, &confirmation.wait_args, output).await
 }
 
 /// Returns the plan for the requested changes. Fails if other changes are already staged.
 async fn preview_plan(admin: &AdminClient, request: &StageRequest) -> anyhow::Result<PlanReport> {
-    let layout: LayoutInfo = admin.get("/v1/layout").await?;
-    let plan: PlanReport = admin.post("/v1/layout/plan", request).await?;
+    let layout = admin.get(endpoints::LAYOUT).await?;
+    let plan = admin.call(endpoints::PLAN_WITH, [], request).await?;
     // An interrupted run of this command may have staged the same changes.
     if !layout.staged.is_empty() && layout.staged != plan.staged {
         bail!(
@@ -164,7 +162,7 @@ async fn preview_plan(admin: &AdminClient, request: &StageRequest) -> anyhow::Re
 /// Builds the error for a plan whose dangers were not accepted. If leaving nodes are down, the
 /// error suggests starting them.
 pub(super) async fn dangerous_plan_error(admin: &AdminClient, plan: &PlanReport) -> AdminError {
-    let status: Option<ClusterStatus> = admin.get("/v1/status").await.ok();
+    let status = admin.get(endpoints::STATUS).await.ok();
     let is_leaving = |id| plan.members.iter().any(|member| member.leaves && member.node_id == id);
     let nodes = status.iter().flat_map(|status| &status.nodes);
     let down = nodes.filter(|node| node.liveness == Liveness::Down && is_leaving(node.node_id));

@@ -2,9 +2,10 @@
 
 use clap::Subcommand;
 
-use quorate_admin::admin_api::{BytesReport, ExtentReplica, HistoryReport, WriteInfo};
+use quorate_admin::admin_api::{
+    BytesReport, ExtentReplica, HistoryQuery, HistoryReport, WriteInfo, endpoints,
+};
 use quorate_base::types::counted;
-use quorate_network::client::encode_component;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -38,21 +39,16 @@ pub(super) async fn run(
     command: ObjectCommand,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let path = |resource: &str, bucket: &str, key: &str| {
-        format!(
-            "/v1/object/{resource}?bucket={}&key={}",
-            encode_component(bucket),
-            encode_component(key)
-        )
-    };
     match command {
         ObjectCommand::List(args) => object_list::run(admin, args, output).await,
         ObjectCommand::History { bucket, key } => {
-            let history: HistoryReport = admin.get(&path("history", &bucket, &key)).await?;
+            let history =
+                admin.call(endpoints::OBJECT_HISTORY, [], &HistoryQuery { bucket, key }).await?;
             Report::formatted(output, &history, render_history)
         }
         ObjectCommand::Bytes { bucket, key } => {
-            let bytes: BytesReport = admin.get(&path("bytes", &bucket, &key)).await?;
+            let bytes =
+                admin.call(endpoints::OBJECT_BYTES, [], &HistoryQuery { bucket, key }).await?;
             Report::formatted(output, &bytes, render_bytes)
         }
     }

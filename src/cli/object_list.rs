@@ -2,10 +2,9 @@
 
 use clap::Args;
 
-use quorate_admin::admin_api::{ListedObject, ObjectList, ObjectPart};
+use quorate_admin::admin_api::{ListedObject, ObjectList, ObjectListQuery, ObjectPart, endpoints};
 use quorate_base::types::counted;
 use quorate_blob::Availability;
-use quorate_network::client::encode_component;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -39,11 +38,11 @@ pub(super) struct ListArgs {
 }
 
 impl StateArgs {
-    const fn name(&self) -> &'static str {
+    const fn availability(&self) -> Availability {
         match (self.degraded, self.unreadable, self.lost) {
-            (_, _, true) => "lost",
-            (_, true, _) => "unreadable",
-            _ => "degraded",
+            (_, _, true) => Availability::Lost,
+            (_, true, _) => Availability::Unreadable,
+            _ => Availability::Degraded,
         }
     }
 }
@@ -54,15 +53,13 @@ pub(super) async fn run(
     args: ListArgs,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let mut first_page = format!("/v1/objects?state={}", args.state.name());
-    if let Some(bucket) = &args.bucket {
-        first_page.push_str(&format!("&bucket={}", encode_component(bucket)));
-    }
+    let state = args.state.availability();
+    let mut query = ObjectListQuery { state, bucket: args.bucket, cursor: None };
     let limit = args.limit.map_or(usize::MAX, |limit| limit as usize);
-    let mut all: ObjectList = admin.get(&first_page).await?;
+    let mut all = admin.call(endpoints::OBJECTS_AT_RISK, [], &query).await?;
     while let Some(cursor) = all.next.as_ref().filter(|_| all.objects.len() < limit) {
-        let page: ObjectList =
-            admin.get(&format!("{first_page}&cursor={}", encode_component(cursor))).await?;
+        query.cursor = Some(cursor.clone());
+        let page = admin.call(endpoints::OBJECTS_AT_RISK, [], &query).await?;
         all.objects.extend(page.objects);
         all.examined += page.examined;
         all.unreadable_omitted += page.unreadable_omitted;
@@ -73,7 +70,7 @@ pub(super) async fn run(
     all.objects.truncate(limit);
     let exit = if all.skipped.is_empty() { Exit::Ok } else { Exit::Warn };
     let footer = if is_truncated { "The listing stopped at --limit.\n" } else { "" };
-    Ok(Report::formatted(output, &all, |all| render(all, args.state.name()) + footer)?.exit(exit))
+    Ok(Report::formatted(output, &all, |all| render(all, state_name(state)) + footer)?.exit(exit))
 }
 
 fn render(list: &ObjectList, state: &str) -> String {
@@ -99,13 +96,17 @@ fn render(list: &ObjectList, state: &str) -> String {
     text
 }
 
-fn row(object: &ListedObject) -> [String; 6] {
-    let state = match object.state {
+const fn state_name(state: Availability) -> &'static str {
+    match state {
         Availability::Complete => "complete",
         Availability::Degraded => "degraded",
         Availability::Unreadable => "unreadable",
         Availability::Lost => "lost",
-    };
+    }
+}
+
+fn row(object: &ListedObject) -> [String; 6] {
+    let state = state_name(object.state);
     let part = match object.part {
         ObjectPart::Metadata => "metadata replicas",
         ObjectPart::Replicas => "replicas",

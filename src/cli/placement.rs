@@ -7,12 +7,12 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::{Args, Subcommand, ValueEnum};
 
-use quorate_network::client::encode_component;
+use quorate_admin::admin_api::{Body, Endpoint, endpoints};
 use quorate_node::config::parse_duration;
 use quorate_registry::settings::PlacementMode;
 use quorate_sync::sites::{
-    BucketPlacement, ConflictReport, CopiesReport, CopyState, FailoverReport, FailoverRequest,
-    SetPlacementRequest, SwitchReport, SwitchRequest, VerifyCopiesRequest,
+    BucketPlacement, CopyState, FailoverRequest, SetPlacementRequest, SwitchReport, SwitchRequest,
+    VerifyCopiesRequest,
 };
 
 use super::OutputFormat;
@@ -123,13 +123,9 @@ pub(super) struct PlacementArgs {
     stale_reads: Option<bool>,
 }
 
-fn path(bucket: &str, action: &str) -> String {
-    format!("/v1/buckets/{}/{action}", encode_component(bucket))
-}
-
 /// Returns a bucket's placement, or `None` if the cluster is not a site.
 pub(super) async fn placement_of(admin: &AdminClient, bucket: &str) -> Option<BucketPlacement> {
-    admin.get(&path(bucket, "placement")).await.ok()
+    admin.call(endpoints::GET_PLACEMENT, [bucket], &()).await.ok()
 }
 
 impl PlacementArgs {
@@ -150,7 +146,7 @@ impl PlacementArgs {
         if request == SetPlacementRequest::default() {
             return Ok(None);
         }
-        admin.patch(&path(bucket, "placement"), &request).await.map(Some)
+        admin.call(endpoints::SET_PLACEMENT, [bucket], &request).await.map(Some)
     }
 }
 
@@ -184,7 +180,8 @@ impl SwitchArgs {
     async fn run(
         &self,
         admin: &AdminClient,
-        (bucket, action): (&str, &str),
+        action: Endpoint<1, Body<SwitchRequest>, SwitchReport>,
+        bucket: &str,
         to: &str,
     ) -> anyhow::Result<BucketPlacement> {
         let request = SwitchRequest {
@@ -195,7 +192,7 @@ impl SwitchArgs {
         };
         let mut shown = String::new();
         loop {
-            let report: SwitchReport = admin.post(&path(bucket, action), &request).await?;
+            let report = admin.call(action, [bucket], &request).await?;
             if report.finished {
                 return Ok(report.placement);
             }
@@ -211,7 +208,7 @@ pub(super) async fn move_bucket(
     options: &SwitchArgs,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let placement = options.run(admin, (bucket, "move"), to).await?;
+    let placement = options.run(admin, endpoints::MOVE_BUCKET, bucket, to).await?;
     Report::formatted(output, &placement, |it| {
         format!("The home of bucket {bucket} is site {to}.\n{}", render::details(it))
     })
@@ -247,8 +244,8 @@ pub(super) async fn run(
             let mut placements = Vec::new();
             for bucket in &buckets {
                 placements.push(match &to {
-                    Some(to) => options.run(admin, (bucket, "switch"), to).await?,
-                    None => admin.delete_with_response(&path(bucket, "switch")).await?,
+                    Some(to) => options.run(admin, endpoints::SWITCH_BUCKET, bucket, to).await?,
+                    None => admin.call(endpoints::CANCEL_SWITCH, [bucket], &()).await?,
                 });
             }
             Report::formatted(output, &placements, |all| render::table(all))
@@ -256,7 +253,7 @@ pub(super) async fn run(
         PlacementCommand::Failover { site, to, buckets, force } => {
             let request = FailoverRequest { site, to, buckets, force };
             let report = loop {
-                let report: FailoverReport = admin.post("/v1/failover", &request).await?;
+                let report = admin.call(endpoints::FAIL_OVER, [], &request).await?;
                 if report.finished || !force {
                     break report;
                 }
@@ -268,11 +265,11 @@ pub(super) async fn run(
             verify(admin, buckets, VerifyCopiesRequest { repair }, output).await
         }
         PlacementCommand::Conflicts { force: true, .. } => {
-            let report: ConflictReport = admin.delete_with_response("/v1/conflicts").await?;
+            let report = admin.call(endpoints::DELETE_CONFLICTS, [], &()).await?;
             Report::formatted(output, &report, render::deleted_conflicts)
         }
         PlacementCommand::Conflicts { delete, .. } => {
-            let report: ConflictReport = admin.get("/v1/conflicts").await?;
+            let report = admin.get(endpoints::LIST_CONFLICTS).await?;
             let exit = if delete && !report.conflicts.is_empty() { Exit::Failed } else { Exit::Ok };
             Ok(Report::formatted(output, &report, render::conflicts)?.exit(exit))
         }
@@ -280,7 +277,7 @@ pub(super) async fn run(
 }
 
 async fn list(admin: &AdminClient) -> anyhow::Result<Vec<BucketPlacement>> {
-    admin.get("/v1/placements").await
+    admin.get(endpoints::LIST_PLACEMENTS).await
 }
 
 async fn verify(
@@ -296,9 +293,9 @@ async fn verify(
     }
     let mut reports = Vec::new();
     for bucket in &buckets {
-        let (target, mut shown) = (path(bucket, "placement/verify"), String::new());
+        let mut shown = String::new();
         loop {
-            let report = admin.post::<_, CopiesReport>(&target, &request).await;
+            let report = admin.call(endpoints::VERIFY_COPIES, [bucket], &request).await;
             let report = report.with_context(|| format!("cannot verify bucket '{bucket}'"))?;
             if report.finished {
                 reports.push(report);

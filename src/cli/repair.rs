@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use quorate_admin::admin_api::{RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun};
+use quorate_admin::admin_api::{
+    RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun, endpoints,
+};
 use quorate_base::env::{Clock, Monotonic, OsClock};
 use quorate_base::types::{ByteCount, counted};
 
@@ -63,14 +65,14 @@ pub(super) async fn run(
     let build_request = |action, partition| RepairRequest { action, partition };
     let request = match &command {
         RepairCommand::Status => {
-            let report: RepairReport = admin.get("/v1/repair").await?;
+            let report = admin.get(endpoints::REPAIR_STATUS).await?;
             return Report::formatted(output, &report, render);
         }
         RepairCommand::Start(args) => build_request(RepairAction::Start, args.partition),
         RepairCommand::Pause => build_request(RepairAction::Pause, None),
         RepairCommand::Resume => build_request(RepairAction::Resume, None),
     };
-    let report: RepairReport = admin.post("/v1/repair", &request).await?;
+    let report = admin.call(endpoints::REPAIR, [], &request).await?;
     match &command {
         RepairCommand::Start(args) if args.wait => {
             let report = wait(admin, report, args.timeout).await?;
@@ -117,7 +119,7 @@ async fn wait(
             return Ok(report);
         }
         clock.sleep(Duration::from_secs(1)).await;
-        report = admin.get("/v1/repair").await?;
+        report = admin.get(endpoints::REPAIR_STATUS).await?;
     }
 }
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
+use quorate_admin::admin_api::endpoints;
 use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::{ExponentialBackoff, counted};
-use quorate_network::client::encode_component;
 use quorate_sync::bucket_replication::{
     ReplicaComparison, ReplicaMismatch, ReplicaVerification, ReplicationMode, ReplicationReport,
     ReplicationState, ResyncRequest, VerifyReplicasRequest,
@@ -57,22 +57,22 @@ pub(super) async fn run(
     command: ReplicationCommand,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let path = |bucket: &str| format!("/v1/buckets/{}/replication", encode_component(bucket));
     match command {
         ReplicationCommand::Status { bucket } => {
-            let path = bucket.as_deref().map_or_else(|| "/v1/replication".to_owned(), path);
-            let report: ReplicationReport = admin.get(&path).await?;
+            let report: ReplicationReport = match &bucket {
+                Some(bucket) => admin.call(endpoints::BUCKET_REPLICATION, [bucket], &()).await?,
+                None => admin.get(endpoints::REPLICATION).await?,
+            };
             Report::formatted(output, &report, render_status)
         }
         ReplicationCommand::Verify { bucket, target, repair } => {
-            let (path, request) =
-                (path(&bucket) + "/verify", VerifyReplicasRequest { target, repair });
-            let mut report: ReplicaVerification = admin.post(&path, &request).await?;
+            let request = VerifyReplicasRequest { target, repair };
+            let mut report = admin.call(endpoints::VERIFY_REPLICATION, [&bucket], &request).await?;
             let (clock, mut pause) = (OsClock::new(), POLL_BACKOFF.first());
             while report.running {
                 clock.sleep(pause).await;
                 pause = POLL_BACKOFF.after(pause);
-                report = admin.get(&path).await?;
+                report = admin.call(endpoints::REPLICATION_VERIFICATION, [&bucket], &()).await?;
             }
             let has_failed = |it: &ReplicaComparison| it.error.is_some() || it.differing > 0;
             let exit = match report.in_sync {
@@ -83,8 +83,8 @@ pub(super) async fn run(
             Ok(Report::formatted(output, &report, render_verification)?.exit(exit))
         }
         ReplicationCommand::Resync { bucket, target } => {
-            let (path, request) = (path(&bucket) + "/resync", ResyncRequest { target });
-            let report: ReplicationReport = admin.post(&path, &request).await?;
+            let request = ResyncRequest { target };
+            let report = admin.call(endpoints::RESYNC_REPLICATION, [&bucket], &request).await?;
             Report::formatted(output, &report, |_| {
                 format!(
                     "Started a resync of {bucket}.\nNext: quorate replication status {bucket}\n"

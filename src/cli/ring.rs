@@ -3,9 +3,10 @@
 
 use clap::Args;
 
-use quorate_admin::admin_api::{Location, ReplicaContent, RingReport, Role};
+use quorate_admin::admin_api::{
+    LocateQuery, Location, ReplicaContent, RingReport, Role, endpoints,
+};
 use quorate_cluster::membership::Liveness;
-use quorate_network::client::encode_component;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -22,7 +23,7 @@ pub(super) struct LocateArgs {
 
 /// Runs `quorate ring`.
 pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
-    let ring: RingReport = admin.get("/v1/ring").await?;
+    let ring = admin.get(endpoints::RING).await?;
     Report::formatted(output, &ring, render_ring)
 }
 
@@ -32,12 +33,9 @@ pub(super) async fn locate(
     args: LocateArgs,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let path = format!(
-        "/v1/locate?bucket={}&key={}",
-        encode_component(&args.bucket),
-        encode_component(&args.key)
-    );
-    let location: Location = admin.get(&path).await?;
+    let location = admin
+        .call(endpoints::LOCATE, [], &LocateQuery { bucket: args.bucket, key: args.key })
+        .await?;
     Report::formatted(output, &location, render_location)
 }
 

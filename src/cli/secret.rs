@@ -6,7 +6,7 @@ use std::io::Write;
 use clap::Subcommand;
 
 use quorate_admin::admin_api::{
-    CREDENTIALS_SEALED, ClusterStatus, RotationStage, SecretChange, SecretReport,
+    CREDENTIALS_SEALED, RotationStage, SecretChange, SecretReport, endpoints,
 };
 use quorate_registry::{EncryptedRowSet, SecretState};
 
@@ -14,8 +14,6 @@ use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
 use super::table::Table;
-
-const PATH: &str = "/v1/secret";
 
 #[derive(Subcommand, Clone, Copy, Debug)]
 pub(super) enum SecretCommand {
@@ -39,10 +37,14 @@ pub(super) async fn run(
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let report: SecretReport = match command {
-        SecretCommand::Status => admin.get(PATH).await?,
+        SecretCommand::Status => admin.get(endpoints::SECRET).await?,
         SecretCommand::Rewrap => rewrap(admin).await?,
-        SecretCommand::Generate => admin.post(PATH, &SecretChange::Generate).await?,
-        SecretCommand::Drop => admin.post(PATH, &SecretChange::DropPrevious).await?,
+        SecretCommand::Generate => {
+            admin.call(endpoints::CHANGE_SECRET, [], &SecretChange::Generate).await?
+        }
+        SecretCommand::Drop => {
+            admin.call(endpoints::CHANGE_SECRET, [], &SecretChange::DropPrevious).await?
+        }
     };
     let exit = match (command, report.stage) {
         (SecretCommand::Generate, _)
@@ -57,7 +59,7 @@ pub(super) async fn run(
 async fn rewrap(admin: &AdminClient) -> anyhow::Result<SecretReport> {
     let mut rewrapped = 0;
     loop {
-        let report: SecretReport = admin.post(PATH, &SecretChange::Rewrap).await?;
+        let report = admin.call(endpoints::CHANGE_SECRET, [], &SecretChange::Rewrap).await?;
         rewrapped += report.rewrapped;
         if report.rewrapped == 0 || report.stage != RotationStage::NeedsRewrap {
             return Ok(SecretReport { rewrapped, ..report });
@@ -68,7 +70,7 @@ async fn rewrap(admin: &AdminClient) -> anyhow::Result<SecretReport> {
 /// Warns on stderr if a listing omits credentials or keys that the node cannot decrypt.
 pub(super) async fn warn_about_undecryptable(admin: &AdminClient) {
     // The listing itself succeeded, so a failure here is not reported.
-    let Ok(status) = admin.get::<ClusterStatus>("/v1/status").await else { return };
+    let Ok(status) = admin.get(endpoints::STATUS).await else { return };
     for finding in status.health.findings.iter().filter(|it| it.code == CREDENTIALS_SEALED) {
         drop(writeln!(
             std::io::stderr(),

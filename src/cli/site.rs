@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{ArgGroup, Args, Subcommand};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use quorate_admin::admin_api::{PromoteSiteRequest, SetSiteRequest, SiteInvitation};
+use quorate_admin::admin_api::{
+    PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation, endpoints,
+};
 use quorate_node::config::Secret;
 use quorate_sync::sites::{AddSite, SiteAddress, SiteReport, SitesReport};
 
@@ -18,7 +19,6 @@ use super::report::Report;
 use super::table::{Table, format_duration, format_time, or_dash};
 use super::value_parsers;
 
-const PATH: &str = "/v1/sites";
 /// The response timeout. An addition copies all buckets and identities to the new site.
 const TIMEOUT: Duration = Duration::from_secs(660);
 
@@ -118,10 +118,6 @@ pub(super) struct AddArgs {
     local_ca_file: Option<PathBuf>,
 }
 
-fn segment(text: &str) -> String {
-    utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
-}
-
 fn read_ca(file: Option<PathBuf>) -> anyhow::Result<Option<String>> {
     let read = |file: PathBuf| {
         std::fs::read_to_string(&file)
@@ -137,14 +133,9 @@ pub(super) async fn run(
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let admin = admin.with_timeout(TIMEOUT);
-    let disabled_key = |id: &str| format!("/v1/site/disabled-keys/{}", segment(id));
-    let deleted = async |path: String| {
-        admin.delete(&path).await?;
-        admin.get(PATH).await
-    };
     let report: SitesReport = match command {
         SiteCommand::Add(args) => add(&admin, args).await?,
-        SiteCommand::List => admin.get(PATH).await?,
+        SiteCommand::List => admin.get(endpoints::LIST_SITES).await?,
         SiteCommand::Placement(command) => {
             return Box::pin(super::placement::run(&admin, command, output)).await;
         }
@@ -157,29 +148,37 @@ pub(super) async fn run(
         }
         SiteCommand::Set { name, urls, ca_file } => {
             let request = SetSiteRequest { endpoints: urls, ca: read_ca(ca_file)? };
-            admin.patch(&format!("{PATH}/{}", segment(&name)), &request).await?
+            admin.call(endpoints::SET_SITE, [&name], &request).await?
         }
         SiteCommand::Remove { name, force, abandon_buckets } => {
-            let query = format!("force={force}&abandon_buckets={abandon_buckets}");
-            deleted(format!("{PATH}/{}?{query}", segment(&name))).await?
+            let query = RemoveSiteQuery { force, abandon_buckets };
+            admin.call(endpoints::REMOVE_SITE, [&name], &query).await?;
+            admin.get(endpoints::LIST_SITES).await?
         }
         SiteCommand::Promote { name, force } => {
-            let path = format!("{PATH}/{}/promote", segment(&name));
-            admin.post(&path, &PromoteSiteRequest { force }).await?
+            admin.call(endpoints::PROMOTE_SITE, [&name], &PromoteSiteRequest { force }).await?
         }
-        SiteCommand::Acknowledge => deleted("/v1/site/lost-changes".to_owned()).await?,
-        SiteCommand::DisableKey { id } => admin.post(&disabled_key(&id), &()).await?,
-        SiteCommand::EnableKey { id } => deleted(disabled_key(&id)).await?,
+        SiteCommand::Acknowledge => {
+            admin.call(endpoints::ACKNOWLEDGE_LOST_CHANGES, [], &()).await?;
+            admin.get(endpoints::LIST_SITES).await?
+        }
+        SiteCommand::DisableKey { id } => {
+            admin.call(endpoints::DISABLE_KEY_AT_SITE, [&id], &()).await?
+        }
+        SiteCommand::EnableKey { id } => {
+            admin.call(endpoints::ENABLE_KEY_AT_SITE, [&id], &()).await?;
+            admin.get(endpoints::LIST_SITES).await?
+        }
     };
     Report::formatted(output, &report, render)
 }
 
 async fn invite(admin: &AdminClient) -> anyhow::Result<SiteInvitation> {
-    admin.post("/v1/site/invitation", &()).await
+    admin.call(endpoints::INVITE_SITE, [], &()).await
 }
 
 async fn add(admin: &AdminClient, args: AddArgs) -> anyhow::Result<SitesReport> {
-    let is_first = admin.get::<SitesReport>(PATH).await?.local.is_none();
+    let is_first = admin.get(endpoints::LIST_SITES).await?.local.is_none();
     let uses_tls = args.urls.iter().any(|url| url.starts_with("https:"));
     if is_first && uses_tls && args.local_url.is_empty() {
         bail!(
@@ -201,7 +200,7 @@ async fn add(admin: &AdminClient, args: AddArgs) -> anyhow::Result<SitesReport> 
         }
         _ => bail!("pass the new site's admin token with --site-token or QUORATE_SITE_ADMIN_TOKEN"),
     };
-    admin.post(PATH, &AddSite { site, invitation, local }).await
+    admin.call(endpoints::ADD_SITE, [], &AddSite { site, invitation, local }).await
 }
 
 fn registry_state(site: &SiteReport) -> String {

@@ -1,10 +1,10 @@
 //! The `quorate status` command, which shows cluster health, the nodes and the suggested next step.
 
 use quorate_admin::admin_api::{
-    ClusterStatus, DiskState, HealthLevel, MemberState, NodeStatus, RebuildProgress,
+    ClusterStatus, DiskState, HealthLevel, MemberState, NodeStatus, RebuildProgress, endpoints,
 };
 use quorate_cluster::membership::Liveness;
-use quorate_topology::{HealingMember, HealingReport};
+use quorate_topology::HealingMember;
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -15,7 +15,7 @@ use super::transfers::progress_line;
 
 /// Runs `quorate status`.
 pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
-    let status: ClusterStatus = admin.get("/v1/status").await?;
+    let status = admin.get(endpoints::STATUS).await?;
     let exit = match status.health.level {
         HealthLevel::Ok => Exit::Ok,
         HealthLevel::Warn => Exit::Warn,
@@ -23,7 +23,7 @@ pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Re
     };
     // The request fails on an earlier release, and before the cluster is initialized.
     let healing = match output {
-        OutputFormat::Table => admin.get::<HealingReport>("/v1/nodes").await.ok(),
+        OutputFormat::Table => admin.get(endpoints::LIST_NODES).await.ok(),
         _ => None,
     };
     let text = healing.map_or_else(|| render(&status), |it| render_with(&status, &it.members));

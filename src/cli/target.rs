@@ -6,9 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 
-use quorate_admin::admin_api::{TargetInfo, TargetRequest, TargetTest};
+use quorate_admin::admin_api::{DeleteQuery, TargetInfo, TargetRequest, TargetTest, endpoints};
 use quorate_base::types::decode_text;
-use quorate_network::client::encode_component;
 use quorate_registry::{OverflowPolicy, PayloadFormat, TargetKind};
 
 use super::OutputFormat;
@@ -178,7 +177,7 @@ pub(super) async fn run(
     match command {
         TargetCommand::Add { name, url, settings } => {
             let request = TargetRequest { name: Some(name), ..settings.into_request(Some(url))? };
-            let target: TargetInfo = admin.post("/v1/targets", &request).await?;
+            let target = admin.call(endpoints::ADD_TARGET, [], &request).await?;
             Report::formatted(output, &target, |TargetInfo { name, arn, kind, .. }| {
                 let kind = kind.name();
                 format!(
@@ -187,12 +186,14 @@ pub(super) async fn run(
             })
         }
         TargetCommand::List => {
-            let targets: Vec<TargetInfo> = admin.get("/v1/targets").await?;
+            let targets = admin.get(endpoints::LIST_TARGETS).await?;
             Report::formatted(output, &targets, |targets| render_list(targets))
         }
-        TargetCommand::Info { name } => {
-            Report::formatted(output, &admin.get::<TargetInfo>(&path(&name)).await?, render_info)
-        }
+        TargetCommand::Info { name } => Report::formatted(
+            output,
+            &admin.call(endpoints::GET_TARGET, [&name], &()).await?,
+            render_info,
+        ),
         TargetCommand::Set { name, url, settings, no_auth_token, no_ca_file } => {
             let mut request = settings.into_request(url)?;
             request.auth_token = no_auth_token.then(String::new).or(request.auth_token);
@@ -201,27 +202,21 @@ pub(super) async fn run(
                 request != TargetRequest::default(),
                 "no change was specified; see 'quorate target set --help'"
             );
-            let target: TargetInfo = admin.patch(&path(&name), &request).await?;
+            let target = admin.call(endpoints::SET_TARGET, [&name], &request).await?;
             Report::formatted(output, &target, render_info)
         }
         TargetCommand::Test { name } => {
-            let path = format!("{}/test", path(&name));
-            let test: TargetTest = admin.post(&path, &serde_json::json!({})).await?;
+            let test = admin.call(endpoints::TEST_TARGET, [&name], &()).await?;
             let exit = if test.ok { Exit::Ok } else { Exit::Failed };
             Ok(Report::formatted(output, &test, render_test)?.exit(exit))
         }
         TargetCommand::Remove { name, force } => {
-            let query = if force { "?force=true" } else { "" };
-            admin.delete(&format!("{}{query}", path(&name))).await?;
+            admin.call(endpoints::REMOVE_TARGET, [&name], &DeleteQuery { force }).await?;
             Report::formatted(output, &serde_json::json!({ "removed": name }), |_| {
                 format!("Removed target {name}.\n")
             })
         }
     }
-}
-
-fn path(name: &str) -> String {
-    format!("/v1/targets/{}", encode_component(name))
 }
 
 fn render_test(test: &TargetTest) -> String {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 
+use quorate_admin::admin_api::endpoints;
 use quorate_base::env::{Clock, Monotonic, OsClock};
 use quorate_base::types::ByteCount;
 use quorate_topology::{
@@ -56,7 +57,7 @@ impl Sample {
         clock: &OsClock,
         previous: Option<&Self>,
     ) -> anyhow::Result<Self> {
-        let transfers: Transfers = admin.get("/v1/transfers").await?;
+        let transfers = admin.get(endpoints::TRANSFERS).await?;
         let at = clock.monotonic();
         let mut rates = BTreeMap::new();
         if let Some(previous) = previous {

@@ -1,6 +1,6 @@
 //! The `quorate workers` command, which lists a node's background workers.
 
-use quorate_admin::admin_api::{WorkerActivity, WorkerInfo, WorkersReport};
+use quorate_admin::admin_api::{WorkerActivity, WorkerInfo, WorkersReport, endpoints};
 use quorate_base::types::{ByteCount, counted};
 
 use super::OutputFormat;
@@ -10,7 +10,7 @@ use super::table::{Table, format_duration, or_dash};
 
 /// Runs `quorate workers`.
 pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
-    let report: WorkersReport = admin.get("/v1/workers").await?;
+    let report = admin.get(endpoints::WORKERS).await?;
     Report::formatted(output, &report, render)
 }
 

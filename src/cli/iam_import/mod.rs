@@ -23,7 +23,7 @@ use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use serde::Serialize;
 
-use quorate_admin::admin_api::{AccountInfo, IamImportReport, ImportedKind, RejectedEntity};
+use quorate_admin::admin_api::{AccountInfo, ImportedKind, RejectedEntity, endpoints};
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -75,13 +75,13 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     let export = Export::read(&args.export)
         .with_context(|| format!("cannot read the IAM export '{}'", args.export.display()))?;
-    let account = select(admin.get("/v1/accounts").await?, args.account.as_deref())?;
+    let account = select(admin.get(endpoints::LIST_ACCOUNTS).await?, args.account.as_deref())?;
     let mut plan = Plan::new(export, args.minio_root.as_deref().unwrap_or(&account.access_key_id));
     plan.request.account.clone_from(&account.number);
     let is_blocked = |plan: &Plan| !args.skip_unsupported && !plan.skipped.is_empty();
     loop {
         plan.request.dry_run = args.dry_run || is_blocked(&plan);
-        let report: IamImportReport = admin.post("/v1/iam-import", &plan.request).await?;
+        let report = admin.call(endpoints::IMPORT_IAM, [], &plan.request).await?;
         if report.rejected.is_empty() {
             break;
         }

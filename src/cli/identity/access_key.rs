@@ -10,8 +10,8 @@ use time::format_description::well_known::Rfc3339;
 use crate::cli::report::Report;
 use crate::cli::table::{Table, format_time};
 use quorate_admin::admin_api::{
-    AccessKeyCreated, AccessKeyInfo, AccessKeyStatus, CreateAccessKeyRequest, SetAccessKeyRequest,
-    UserInfo,
+    AccessKeyCreated, AccessKeyInfo, AccessKeyStatus, CreateAccessKeyRequest, DeleteQuery,
+    Endpoint, Query, SetAccessKeyRequest, endpoints,
 };
 use quorate_base::env::{Clock, OsClock, UnixMillis};
 use quorate_node::config::parse_duration;
@@ -168,13 +168,16 @@ pub(super) async fn run(
                 secret_access_key,
                 settings,
             };
-            let path = client.collection::<AccessKeyInfo>();
-            let created: AccessKeyCreated = client.admin.post(&path, &request).await?;
+            let created = client
+                .admin
+                .call(endpoints::CREATE_ACCESS_KEY, [client.account()], &request)
+                .await?;
             return Report::formatted(client.output, &created, render_new_secret);
         }
         AccessKeyCommand::List { user: None } => return client.list::<AccessKeyInfo>().await,
         AccessKeyCommand::List { user: Some(name) } => {
-            let user: UserInfo = client.admin.get(&client.item::<UserInfo>(&name)).await?;
+            let user =
+                client.admin.call(endpoints::GET_USER, [client.account(), &name], &()).await?;
             return client.report_list(user.access_keys);
         }
         AccessKeyCommand::Info { access_key_id } => {
@@ -194,7 +197,7 @@ pub(super) async fn run(
             (access_key_id, SetAccessKeyRequest { enabled: Some(true), ..unchanged })
         }
     };
-    client.change::<AccessKeyInfo>(&id, &request).await
+    client.change(endpoints::SET_ACCESS_KEY, &id, &request).await
 }
 
 fn render_new_secret(created: &AccessKeyCreated) -> String {
@@ -227,7 +230,9 @@ fn expiry(key: &AccessKeyInfo) -> String {
 }
 
 impl Resource for AccessKeyInfo {
-    const COLLECTION: &'static str = "access-keys";
+    const LIST: Endpoint<1, (), Vec<Self>> = endpoints::LIST_ACCESS_KEYS;
+    const GET: Endpoint<2, (), Self> = endpoints::GET_ACCESS_KEY;
+    const DELETE: Endpoint<2, Query<DeleteQuery>, ()> = endpoints::DELETE_ACCESS_KEY;
     const NOUN: &'static str = "access key";
     const CREATE: &'static str = "quorate user key create USER";
 

@@ -4,7 +4,9 @@ use clap::Subcommand;
 
 use crate::cli::report::Report;
 use crate::cli::table::{Table, format_time};
-use quorate_admin::admin_api::{CreateGroupRequest, GroupInfo, SetGroupRequest};
+use quorate_admin::admin_api::{
+    CreateGroupRequest, DeleteQuery, Endpoint, GroupInfo, Query, SetGroupRequest, endpoints,
+};
 
 use super::bindings::{BindingCommand, policy_names, render_inline};
 use super::{AccountClient, Force, Resource, printable, render_fields};
@@ -79,7 +81,7 @@ pub(super) async fn run(
         GroupCommand::Create { name, members, policies, path } => {
             let next = format!("quorate group add {name} USER");
             let request = CreateGroupRequest { name, path, members, policies };
-            return client.create::<GroupInfo>(&request, &next).await;
+            return client.create(endpoints::CREATE_GROUP, &request, &next).await;
         }
         GroupCommand::List => return client.list::<GroupInfo>().await,
         GroupCommand::Info { name } => return client.info::<GroupInfo>(&name).await,
@@ -103,7 +105,7 @@ pub(super) async fn run(
             (name, SetGroupRequest { policies, ..unchanged })
         }
     };
-    client.change::<GroupInfo>(&name, &request).await
+    client.change(endpoints::SET_GROUP, &name, &request).await
 }
 
 fn status(group: &GroupInfo) -> String {
@@ -111,7 +113,9 @@ fn status(group: &GroupInfo) -> String {
 }
 
 impl Resource for GroupInfo {
-    const COLLECTION: &'static str = "groups";
+    const LIST: Endpoint<1, (), Vec<Self>> = endpoints::LIST_GROUPS;
+    const GET: Endpoint<2, (), Self> = endpoints::GET_GROUP;
+    const DELETE: Endpoint<2, Query<DeleteQuery>, ()> = endpoints::DELETE_GROUP;
     const NOUN: &'static str = "group";
     const CREATE: &'static str = "quorate group create NAME";
 

@@ -14,7 +14,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use quorate_network::client::encode_component;
+use quorate_admin::admin_api::{DEFAULT_ACCOUNT, DeleteQuery, Endpoint, Input, Query};
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -68,8 +68,12 @@ pub(super) async fn run(
 
 /// A type of resource that the admin API serves below an account.
 trait Resource: Serialize + DeserializeOwned {
-    /// The path segment of the collection, such as `users`.
-    const COLLECTION: &'static str;
+    /// The endpoint that lists the resources of an account.
+    const LIST: Endpoint<1, (), Vec<Self>>;
+    /// The endpoint that returns one resource.
+    const GET: Endpoint<2, (), Self>;
+    /// The endpoint that deletes one resource.
+    const DELETE: Endpoint<2, Query<DeleteQuery>, ()>;
     /// The noun for one resource, such as `user`.
     const NOUN: &'static str;
     /// The command that creates a resource.
@@ -91,13 +95,8 @@ struct AccountClient<'a> {
 }
 
 impl AccountClient<'_> {
-    fn collection<R: Resource>(&self) -> String {
-        let account = self.account.as_deref().unwrap_or(quorate_admin::admin_api::DEFAULT_ACCOUNT);
-        format!("/v1/accounts/{}/{}", encode_component(account), R::COLLECTION)
-    }
-
-    fn item<R: Resource>(&self, name: &str) -> String {
-        format!("{}/{}", self.collection::<R>(), encode_component(name))
+    fn account(&self) -> &str {
+        self.account.as_deref().unwrap_or(DEFAULT_ACCOUNT)
     }
 
     /// Returns a line that suggests `command` for the selected account.
@@ -112,7 +111,7 @@ impl AccountClient<'_> {
     }
 
     async fn list<R: Resource>(&self) -> anyhow::Result<Report> {
-        let all: Vec<R> = self.admin.get(&self.collection::<R>()).await?;
+        let all = self.admin.call(R::LIST, [self.account()], &()).await?;
         self.report_list(all)
     }
 
@@ -124,40 +123,46 @@ impl AccountClient<'_> {
     }
 
     async fn info<R: Resource>(&self, name: &str) -> anyhow::Result<Report> {
-        let found: R = self.admin.get(&self.item::<R>(name)).await?;
+        let found = self.admin.call(R::GET, [self.account(), name], &()).await?;
         Report::formatted(self.output, &found, R::render)
     }
 
     /// Creates a resource, and suggests the command `next`.
-    async fn create<R: Resource>(
+    async fn create<I: Input, R: Resource>(
         &self,
-        request: &impl Serialize,
+        endpoint: Endpoint<1, I, R>,
+        request: &I::Value,
         next: &str,
     ) -> anyhow::Result<Report> {
-        let created: R = self.admin.post(&self.collection::<R>(), request).await?;
+        let created = self.admin.call(endpoint, [self.account()], request).await?;
         Report::formatted(self.output, &created, |created| created.render() + &self.next(next))
     }
 
-    async fn change<R: Resource>(
+    async fn change<I: Input, R: Resource>(
         &self,
+        endpoint: Endpoint<2, I, R>,
         name: &str,
-        request: &impl Serialize,
+        request: &I::Value,
     ) -> anyhow::Result<Report> {
-        let changed: R = self.admin.patch(&self.item::<R>(name), request).await?;
+        let changed = self.admin.call(endpoint, [self.account(), name], request).await?;
         Report::formatted(self.output, &changed, R::render)
     }
 
     async fn delete<R: Resource>(&self, name: &str, force: Force) -> anyhow::Result<Report> {
-        let query = if force.force { "?force=true" } else { "" };
-        self.admin.delete(&format!("{}{query}", self.item::<R>(name))).await?;
+        self.admin
+            .call(R::DELETE, [self.account(), name], &DeleteQuery { force: force.force })
+            .await?;
         Report::formatted(self.output, &serde_json::json!({ "deleted": name }), |_| {
             format!("Deleted {} {name}.\n", R::NOUN)
         })
     }
 
-    async fn revoke_sessions<R: Resource>(&self, name: &str) -> anyhow::Result<Report> {
-        let path = format!("{}/revoke-sessions", self.item::<R>(name));
-        let revoked: R = self.admin.post(&path, &serde_json::json!({})).await?;
+    async fn revoke_sessions<R: Resource>(
+        &self,
+        endpoint: Endpoint<2, (), R>,
+        name: &str,
+    ) -> anyhow::Result<Report> {
+        let revoked = self.admin.call(endpoint, [self.account(), name], &()).await?;
         Report::formatted(self.output, &revoked, |_| {
             format!("Revoked all temporary credentials of {} {name}.\n", R::NOUN)
         })

@@ -8,7 +8,8 @@ use clap::Subcommand;
 use crate::cli::report::Report;
 use crate::cli::table::{Table, format_time};
 use quorate_admin::admin_api::{
-    CreatePolicyRequest, PolicyInfo, PolicyVersionInfo, SetPolicyRequest,
+    CreatePolicyRequest, DeleteQuery, Endpoint, PolicyInfo, PolicyVersionInfo, Query,
+    SetPolicyRequest, endpoints,
 };
 
 use super::document::read_policy;
@@ -90,7 +91,7 @@ pub(super) async fn run(
             let next = format!("quorate user attach USER {name}");
             let document = read_policy(&file)?;
             let request = CreatePolicyRequest { name, document, path, description };
-            return client.create::<PolicyInfo>(&request, &next).await;
+            return client.create(endpoints::CREATE_POLICY, &request, &next).await;
         }
         PolicyCommand::List => return client.list::<PolicyInfo>().await,
         PolicyCommand::Info { name } => return client.info::<PolicyInfo>(&name).await,
@@ -109,7 +110,7 @@ pub(super) async fn run(
             (name, SetPolicyRequest { delete_version: Some(version), ..unchanged })
         }
     };
-    client.change::<PolicyInfo>(&name, &request).await
+    client.change(endpoints::SET_POLICY, &name, &request).await
 }
 
 /// Prints a document. The document is JSON, so both output formats print the same text.
@@ -118,7 +119,7 @@ async fn show(
     name: &str,
     version: Option<String>,
 ) -> anyhow::Result<Report> {
-    let policy: PolicyInfo = client.admin.get(&client.item::<PolicyInfo>(name)).await?;
+    let policy = client.admin.call(endpoints::GET_POLICY, [client.account(), name], &()).await?;
     let id = version.as_deref().unwrap_or(&policy.default_version);
     let version = policy.versions.iter().find(|version| version.id == id).with_context(|| {
         let next = client.next(&format!("quorate policy info {name}"));
@@ -132,7 +133,9 @@ fn kind(policy: &PolicyInfo) -> String {
 }
 
 impl Resource for PolicyInfo {
-    const COLLECTION: &'static str = "policies";
+    const LIST: Endpoint<1, (), Vec<Self>> = endpoints::LIST_POLICIES;
+    const GET: Endpoint<2, (), Self> = endpoints::GET_POLICY;
+    const DELETE: Endpoint<2, Query<DeleteQuery>, ()> = endpoints::DELETE_POLICY;
     const NOUN: &'static str = "policy";
     const CREATE: &'static str = "quorate policy create NAME FILE";
 

@@ -4,7 +4,10 @@ use clap::Subcommand;
 
 use crate::cli::report::Report;
 use crate::cli::table::{Table, format_time};
-use quorate_admin::admin_api::{CreateProviderRequest, ProviderInfo, SetProviderRequest};
+use quorate_admin::admin_api::{
+    CreateProviderRequest, DeleteQuery, Endpoint, ProviderInfo, Query, SetProviderRequest,
+    endpoints,
+};
 
 use super::{AccountClient, Force, Resource, printable, render_fields};
 
@@ -54,20 +57,28 @@ pub(super) async fn run(
     match command {
         ProviderCommand::Add { url, client_ids } => {
             let request = CreateProviderRequest { url, client_ids };
-            client.create::<ProviderInfo>(&request, "quorate role create NAME TRUST_POLICY").await
+            client
+                .create(
+                    endpoints::CREATE_PROVIDER,
+                    &request,
+                    "quorate role create NAME TRUST_POLICY",
+                )
+                .await
         }
         ProviderCommand::List => client.list::<ProviderInfo>().await,
         ProviderCommand::Info { url } => client.info::<ProviderInfo>(&url).await,
         ProviderCommand::Set { url, add_client_ids, remove_client_ids } => {
             let request = SetProviderRequest { add_client_ids, remove_client_ids };
-            client.change::<ProviderInfo>(&url, &request).await
+            client.change(endpoints::SET_PROVIDER, &url, &request).await
         }
         ProviderCommand::Delete { url, force } => client.delete::<ProviderInfo>(&url, force).await,
     }
 }
 
 impl Resource for ProviderInfo {
-    const COLLECTION: &'static str = "oidc-providers";
+    const LIST: Endpoint<1, (), Vec<Self>> = endpoints::LIST_PROVIDERS;
+    const GET: Endpoint<2, (), Self> = endpoints::GET_PROVIDER;
+    const DELETE: Endpoint<2, Query<DeleteQuery>, ()> = endpoints::DELETE_PROVIDER;
     const NOUN: &'static str = "provider";
     const CREATE: &'static str = "quorate role provider add URL --client-id ID";
 

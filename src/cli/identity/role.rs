@@ -6,7 +6,9 @@ use clap::Subcommand;
 
 use crate::cli::report::Report;
 use crate::cli::table::{Table, format_duration, format_time};
-use quorate_admin::admin_api::{CreateRoleRequest, RoleInfo, SetRoleRequest};
+use quorate_admin::admin_api::{
+    CreateRoleRequest, DeleteQuery, Endpoint, Query, RoleInfo, SetRoleRequest, endpoints,
+};
 use quorate_node::config::parse_duration;
 
 use super::bindings::{BindingCommand, policy_names, render_inline};
@@ -98,7 +100,7 @@ pub(super) async fn run(
                 max_session_seconds: max_session,
                 policies,
             };
-            client.create::<RoleInfo>(&request, &next).await
+            client.create(endpoints::CREATE_ROLE, &request, &next).await
         }
         RoleCommand::List => client.list::<RoleInfo>().await,
         RoleCommand::Info { name } => client.info::<RoleInfo>(&name).await,
@@ -109,21 +111,25 @@ pub(super) async fn run(
                 max_session_seconds: max_session,
                 ..SetRoleRequest::default()
             };
-            client.change::<RoleInfo>(&name, &request).await
+            client.change(endpoints::SET_ROLE, &name, &request).await
         }
         RoleCommand::Binding(command) => {
             let (name, policies) = command.into_changes()?;
             let request = SetRoleRequest { policies, ..SetRoleRequest::default() };
-            client.change::<RoleInfo>(&name, &request).await
+            client.change(endpoints::SET_ROLE, &name, &request).await
         }
         RoleCommand::Provider(command) => provider::run(client, command).await,
-        RoleCommand::RevokeSessions { name } => client.revoke_sessions::<RoleInfo>(&name).await,
+        RoleCommand::RevokeSessions { name } => {
+            client.revoke_sessions(endpoints::REVOKE_ROLE_SESSIONS, &name).await
+        }
         RoleCommand::Delete { name, force } => client.delete::<RoleInfo>(&name, force).await,
     }
 }
 
 impl Resource for RoleInfo {
-    const COLLECTION: &'static str = "roles";
+    const LIST: Endpoint<1, (), Vec<Self>> = endpoints::LIST_ROLES;
+    const GET: Endpoint<2, (), Self> = endpoints::GET_ROLE;
+    const DELETE: Endpoint<2, Query<DeleteQuery>, ()> = endpoints::DELETE_ROLE;
     const NOUN: &'static str = "role";
     const CREATE: &'static str = "quorate role create NAME TRUST_POLICY";
 

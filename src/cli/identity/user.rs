@@ -4,7 +4,10 @@ use clap::Subcommand;
 
 use crate::cli::report::Report;
 use crate::cli::table::{Table, format_time};
-use quorate_admin::admin_api::{AccessKeyInfo, CreateUserRequest, SetUserRequest, UserInfo};
+use quorate_admin::admin_api::{
+    AccessKeyInfo, CreateUserRequest, DeleteQuery, Endpoint, Query, SetUserRequest, UserInfo,
+    endpoints,
+};
 
 use super::access_key::{self, AccessKeyCommand};
 use super::bindings::{BindingCommand, policy_names, render_inline};
@@ -72,13 +75,13 @@ pub(super) async fn run(
         UserCommand::Create { name, groups, policies, path } => {
             let next = format!("quorate user key create {name}");
             let request = CreateUserRequest { name, path, groups, policies };
-            return client.create::<UserInfo>(&request, &next).await;
+            return client.create(endpoints::CREATE_USER, &request, &next).await;
         }
         UserCommand::List => return client.list::<UserInfo>().await,
         UserCommand::Info { name } => return client.info::<UserInfo>(&name).await,
         UserCommand::Key(command) => return access_key::run(client, command).await,
         UserCommand::RevokeSessions { name } => {
-            return client.revoke_sessions::<UserInfo>(&name).await;
+            return client.revoke_sessions(endpoints::REVOKE_USER_SESSIONS, &name).await;
         }
         UserCommand::Delete { name, force } => {
             return client.delete::<UserInfo>(&name, force).await;
@@ -92,7 +95,7 @@ pub(super) async fn run(
             (name, SetUserRequest { policies, ..unchanged })
         }
     };
-    client.change::<UserInfo>(&name, &request).await
+    client.change(endpoints::SET_USER, &name, &request).await
 }
 
 fn status(user: &UserInfo) -> String {
@@ -100,7 +103,9 @@ fn status(user: &UserInfo) -> String {
 }
 
 impl Resource for UserInfo {
-    const COLLECTION: &'static str = "users";
+    const LIST: Endpoint<1, (), Vec<Self>> = endpoints::LIST_USERS;
+    const GET: Endpoint<2, (), Self> = endpoints::GET_USER;
+    const DELETE: Endpoint<2, Query<DeleteQuery>, ()> = endpoints::DELETE_USER;
     const NOUN: &'static str = "user";
     const CREATE: &'static str = "quorate user create NAME";
 
