@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, oneshot};
 use quorate_access::audit::Recorder;
 use quorate_access::iam_api::{IamConfig, IamFrontend};
 use quorate_access::identity_providers::Federation;
-use quorate_admin::admin_api::routes;
+use quorate_admin::admin_api::routes_with;
 use quorate_admin::console::Api;
 use quorate_api::kv::{KvConfig, KvFrontend};
 use quorate_api::s3::{ConsolePorts, Health, S3Config, S3Frontend};
@@ -482,8 +482,9 @@ async fn listen(
     let backends = (&admin_backend.node, health, Arc::clone(&federation));
     let (s3, kv) = open_client_ports(&mut listeners, config, backends, certificate).await?;
     let token = config.admin.token.as_ref().context("admin.token is missing")?;
-    let admin = router(routes(
-        Arc::clone(admin_backend) as Arc<_>,
+    let admin = router(routes_with(
+        Arc::clone(admin_backend),
+        super::admin::routes::handlers(),
         admin_backend.secrets.admin_token(token.reveal()),
     ));
     let (admin, admin_token, recorder) =
