@@ -15,5 +15,9 @@ source=$(mktemp -d)
 trap 'rm -rf "$source"' EXIT
 git archive "$COMMIT" | tar -x -C "$source"
 cp config/quick.toml "$source/config/"
+eval "$(scripts/prebuilt-rocksdb.sh)"
+# Compiled dependencies are shared with the checkout. In these commits, the package `quorate` is the whole server.
+export CARGO_BUILD_BUILD_DIR=${CARGO_TARGET_DIR:-$PWD/target} CARGO_INCREMENTAL=0
 cd "$source"
-${CARGO:-cargo} build --release --locked --workspace --bin quorate --target-dir "$target"
+${CARGO:-cargo} --config config/quick.toml --config profile.release.package.quorate.opt-level=1 \
+    build --release --locked --workspace --bin quorate --target-dir "$target"
