@@ -12,7 +12,7 @@ const REPLICA_POSITIONS: usize = 3;
 
 /// How much redundancy a partition has lost to nodes that are down. A higher value is more urgent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Urgency {
+pub struct Urgency {
     /// The number of nodes that are down among the first three. These nodes matter most, because
     /// they store object records, and because no data tolerates fewer failures than replicas do.
     replicas_down: usize,

@@ -208,7 +208,7 @@ impl Blobs {
     ///
     /// # Errors
     /// Returns an error if the write does not reach a quorum.
-    pub(crate) async fn free(
+    pub async fn free(
         &self,
         row: &RowKey,
         extent: ExtentRef,
@@ -219,7 +219,7 @@ impl Blobs {
 
     /// Frees, in the background, extents that were written with the parameters `params` and were
     /// never referenced.
-    pub(crate) fn discard(&self, extents: Vec<ExtentRef>, params: &BlobWriteParams) {
+    pub fn discard(&self, extents: Vec<ExtentRef>, params: &BlobWriteParams) {
         discard_extents(&self.inner.context, extents, params);
     }
 

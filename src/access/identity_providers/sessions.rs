@@ -78,11 +78,11 @@ pub(crate) struct RoleRequest<'a> {
 }
 
 /// A new session of a token's holder.
-pub(crate) struct WebSession {
+pub struct WebSession {
     /// The temporary credentials.
-    pub(crate) credentials: SessionCredentials,
+    pub credentials: SessionCredentials,
     /// The account in which the session acts.
-    pub(crate) account: OwnerId,
+    pub account: OwnerId,
     /// The client ID that the token was accepted for.
     pub(crate) audience: String,
 }

@@ -336,7 +336,7 @@ impl ReplicaReceiver<'_> {
     ///
     /// # Errors
     /// Returns an error if the scope is not allowed or too few replicas respond.
-    pub(crate) async fn serve_digests(
+    pub async fn serve_digests(
         &self,
         query: &DigestQuery,
     ) -> Result<DigestPage, ReplicaError> {
@@ -348,7 +348,7 @@ impl ReplicaReceiver<'_> {
     ///
     /// # Errors
     /// Returns an error if the request is too large or too few replicas respond.
-    pub(crate) async fn serve_statuses(
+    pub async fn serve_statuses(
         &self,
         scope: &DigestScope,
         versions: &[VersionCoordinate],

@@ -66,7 +66,7 @@ impl SkipReason {
 }
 
 /// The handler of one sender's requests to one bucket.
-pub(crate) struct ReplicaReceiver<'a> {
+pub struct ReplicaReceiver<'a> {
     /// The catalog, with the sender as the source of its writes.
     pub(super) catalog: Catalog,
     pub(super) bucket: &'a BucketRecord,
@@ -103,7 +103,7 @@ impl ReplicaReceiver<'_> {
     /// # Errors
     /// Returns an error if the change is rejected or too few replicas respond. The change may then
     /// have been applied in part, and the sender must repeat it.
-    pub(crate) async fn apply_change(
+    pub async fn apply_change(
         &self,
         change: ReplicaChange,
         ticket: HybridTime,

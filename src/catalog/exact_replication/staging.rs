@@ -68,7 +68,7 @@ impl ReplicaReceiver<'_> {
     ///
     /// # Errors
     /// Returns an error if the change is rejected or too few replicas respond.
-    pub(crate) async fn stage(
+    pub async fn stage(
         &self,
         change: ReplicaChange,
         chunk_bytes: u64,
@@ -146,7 +146,7 @@ impl ReplicaReceiver<'_> {
     ///
     /// # Errors
     /// Returns the errors of storing a part.
-    pub(crate) async fn put_chunk(
+    pub async fn put_chunk(
         &self,
         key: &Key,
         (upload, number): (UploadId, u16),
@@ -164,7 +164,7 @@ impl ReplicaReceiver<'_> {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    pub(crate) async fn discard_staged(
+    pub async fn discard_staged(
         &self,
         key: &Key,
         upload: UploadId,

@@ -19,7 +19,7 @@ pub struct KvStore<'a> {
 
 impl KvStore<'_> {
     /// Returns the time with which this node compares expiry times.
-    pub(crate) fn now(self) -> UnixMillis {
+    pub fn now(self) -> UnixMillis {
         self.coordinator.context().time_of_day()
     }
 }

@@ -82,7 +82,7 @@ impl KvStore<'_> {
     ///
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] if an index shard has no quorum.
-    pub(crate) async fn list(
+    pub async fn list(
         self,
         bucket: &BucketRecord,
         level: Level,

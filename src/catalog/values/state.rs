@@ -89,20 +89,20 @@ impl KvState {
 
 /// The properties of an existing key that need no decryption.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct KvSummary {
+pub struct KvSummary {
     /// The number of items.
-    pub(crate) items: usize,
+    pub items: usize,
     /// The total size of the items, in bytes.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
     /// The timestamp of the latest write.
-    pub(crate) stamp: Stamp,
-    pub(crate) tag: KvTag,
+    pub stamp: Stamp,
+    pub tag: KvTag,
     /// The type, or [`KvType::Bytes`] if the key has items of several types.
-    pub(crate) kind: KvType,
+    pub kind: KvType,
     /// The time at which the last item expires.
-    pub(crate) expires: Option<UnixMillis>,
+    pub expires: Option<UnixMillis>,
     /// The time at which the first item expires, which changes the tag.
-    pub(crate) next_expiry: Option<UnixMillis>,
+    pub next_expiry: Option<UnixMillis>,
 }
 
 /// A stored value that has not expired.

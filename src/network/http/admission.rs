@@ -26,13 +26,13 @@ pub struct Permit<K: Ord> {
 
 /// The usage of a [`PermitPool`] at the time when it rejected a request.
 #[derive(Debug)]
-pub(crate) struct PoolExhausted {
+pub struct PoolExhausted {
     /// Units in use by the rejected caller.
-    pub(crate) caller_usage: usize,
+    pub caller_usage: usize,
     /// Units in use by all callers.
-    pub(crate) total_usage: usize,
+    pub total_usage: usize,
     /// Whether the request exceeded the per-caller limit. If not, it exceeded the total limit.
-    pub(crate) is_caller_limit: bool,
+    pub is_caller_limit: bool,
 }
 
 impl<K: Ord + Clone> PermitPool<K> {

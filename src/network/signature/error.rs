@@ -9,13 +9,13 @@ macro_rules! codes {
     ($($name:ident $text:literal $message:literal;)*) => {
         /// The error code for a malformed request or an invalid signature.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(crate) enum AuthCode {
+        pub enum AuthCode {
             $(#[doc = $message] $name,)*
         }
 
         impl AuthCode {
             /// Returns the code as AWS spells it.
-            pub(crate) const fn text(self) -> &'static str {
+            pub const fn text(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
             }
 

@@ -184,7 +184,7 @@ impl Registry {
 
 /// The lookup of principals for signature verification.
 #[derive(Clone, Copy)]
-pub(crate) struct Principals<'a>(&'a Registry);
+pub struct Principals<'a>(&'a Registry);
 
 impl KeyLookup for Principals<'_> {
     type Credential = Principal;

@@ -24,7 +24,7 @@ const EXTENSIBLE: u8 = 0xa9;
 /// The error for text that is not a search filter.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid LDAP filter: expected a value such as (&(objectClass=person)(uid=%s))")]
-pub(crate) struct InvalidFilter;
+pub struct InvalidFilter;
 
 /// The values that replace the placeholders.
 #[derive(Clone, Copy)]

@@ -20,7 +20,7 @@ const CLOCK_SKEW_SECONDS: f64 = 60.0;
 
 /// The reason why a token is not accepted. No message contains text from the token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum TokenError {
+pub enum TokenError {
     #[error("the token is longer than {TOKEN_BYTES_MAX} bytes")]
     TooLong,
     #[error("the token is not a signed JSON Web Token")]

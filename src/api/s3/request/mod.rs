@@ -63,7 +63,7 @@ impl Request {
     ///
     /// # Errors
     /// Returns `InvalidURI` if the path or query cannot be decoded.
-    pub fn from_parts(
+    pub(crate) fn from_parts(
         parts: Parts,
         bucket_of_host: impl FnOnce(&str) -> Option<String>,
     ) -> Result<Self, S3Error> {

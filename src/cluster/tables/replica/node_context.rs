@@ -252,7 +252,7 @@ impl NodeContext {
 
     /// Returns the current time for comparison with other nodes' wall clocks. This is the HLC time,
     /// unless a wall clock that was once fast has left the HLC far ahead.
-    pub(crate) fn date(&self) -> HybridTime {
+    pub fn date(&self) -> HybridTime {
         let (now, wall) = (self.now(), HybridTime::from_millis(self.clock.wall().0));
         let ahead = now.millis().saturating_sub(wall.millis());
         // Do not use a wall clock that is known to be wrong, because it may be behind.

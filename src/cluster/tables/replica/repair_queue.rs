@@ -31,7 +31,7 @@ pub(crate) struct ContestedRow {
 }
 
 /// A set of rows that await a repair worker, each with details of type `T`.
-pub(crate) struct RepairQueue<T> {
+pub struct RepairQueue<T> {
     rows: Mutex<BTreeMap<RowKey, T>>,
     wakeup: Arc<Notify>,
 }
@@ -44,7 +44,7 @@ impl<T> Default for RepairQueue<T> {
 
 impl<T: Clone> RepairQueue<T> {
     /// Queues a row and wakes the worker.
-    pub(crate) fn enqueue(&self, row: &RowKey, details: T) {
+    pub fn enqueue(&self, row: &RowKey, details: T) {
         let mut rows = self.rows.lock();
         if rows.len() < QUEUE_LENGTH_MAX && rows.insert(row.clone(), details).is_none() {
             self.wakeup.notify_one();
@@ -52,24 +52,24 @@ impl<T: Clone> RepairQueue<T> {
     }
 
     /// Returns all queued rows.
-    pub(crate) fn all(&self) -> Vec<(RowKey, T)> {
+    pub fn all(&self) -> Vec<(RowKey, T)> {
         let rows = self.rows.lock();
         rows.iter().map(|(row, details)| (row.clone(), details.clone())).collect()
     }
 
     /// Removes a row that has been handled.
-    pub(crate) fn remove(&self, row: &RowKey) {
+    pub fn remove(&self, row: &RowKey) {
         self.rows.lock().remove(row);
     }
 
     /// Returns the number of queued rows.
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.rows.lock().len()
     }
 
     /// Schedules the worker's next run: after `retry_delay` if rows remain, and otherwise when a
     /// row is queued.
-    pub(crate) fn next(&self, retry_delay: Duration) -> NextStep {
+    pub fn next(&self, retry_delay: Duration) -> NextStep {
         if self.count() > 0 { NextStep::after(retry_delay) } else { self.when_enqueued() }
     }
 

@@ -56,11 +56,11 @@ impl LocalRow {
 
 /// One page of a walk over a table.
 #[derive(Debug, Default)]
-pub(crate) struct LocalPage {
+pub struct LocalPage {
     /// The rows in key order, without tombstones.
-    pub(crate) rows: Vec<LocalRow>,
+    pub rows: Vec<LocalRow>,
     /// The stored key at which the next page starts; `None` at the end of the table.
-    pub(crate) next: Option<Bytes>,
+    pub next: Option<Bytes>,
 }
 
 /// A later revision of a record, and the digest of the record that it replaces.
@@ -127,7 +127,7 @@ impl Replica {
     /// # Errors
     /// Returns an error if storage fails, a record is corrupt, or the table's write hook rejects
     /// the change.
-    pub(crate) async fn revise(&self, revision: &Revision) -> Result<bool, ReplicationError> {
+    pub async fn revise(&self, revision: &Revision) -> Result<bool, ReplicationError> {
         let (row, partition) = (revision.row.clone().key(), Partition(revision.partition));
         let (schema, key) = (self.schema(row.table)?, row.stored(partition));
         let (record, inline) = (&revision.record, Bytes::new());

@@ -287,7 +287,7 @@ pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
 }
 
 /// Type-erased operations on the encoded records of any table.
-pub(crate) trait Schema: Send + Sync {
+pub trait Schema: Send + Sync {
     /// Merges `incoming` into `current`.
     fn merge(&self, current: Option<&[u8]>, incoming: &[u8]) -> Result<MergeOutcome, FormatError>;
 
@@ -346,7 +346,7 @@ pub(crate) trait Schema: Send + Sync {
 
 /// The outcome of a merge.
 #[derive(Debug)]
-pub(crate) struct MergeOutcome {
+pub struct MergeOutcome {
     /// The change that the replica must store.
     pub(crate) merged: MergeEffect,
     /// The version of the stored record, if the incoming write lost to it.
@@ -396,29 +396,29 @@ pub(crate) enum InlineSource {
 
 /// A newly versioned record, and its effect on the replica that assigned the version.
 #[derive(Debug)]
-pub(crate) struct VersionedRecord {
+pub struct VersionedRecord {
     /// The record to send to the other replicas.
-    pub(crate) record: Bytes,
+    pub record: Bytes,
     /// The change that the local replica stores.
     pub(crate) merged: MergeEffect,
 }
 
 /// The properties of an encoded record that the engine needs.
 #[derive(Clone, Debug)]
-pub(crate) struct RecordInfo {
-    pub(crate) inline: Option<InlineInfo>,
+pub struct RecordInfo {
+    pub inline: Option<InlineInfo>,
     pub(crate) presence: Presence,
-    pub(crate) stamp: Stamp,
+    pub stamp: Stamp,
     /// See [`Record::oldest`].
-    pub(crate) oldest: HybridTime,
+    pub oldest: HybridTime,
     pub(crate) names_extents: bool,
     /// See [`Record::brings_bytes`].
-    pub(crate) brings_bytes: bool,
-    pub(crate) bucket_epoch: Option<u64>,
+    pub brings_bytes: bool,
+    pub bucket_epoch: Option<u64>,
     /// The ballot that decided the record, or the equivalent ballot for a last-write-wins record.
     pub(crate) ballot: Ballot,
     /// The ballot of the write that first stored these contents.
-    pub(crate) origin: Ballot,
+    pub origin: Ballot,
     /// The operations that produced the record, if Paxos decided it.
     pub(crate) lineage: Option<Lineage>,
 }
