@@ -124,6 +124,10 @@ operations! {
     PutBucketOwnershipControls(ownership_controls);
     /// DELETE /bucket?ownershipControls
     DeleteBucketOwnershipControls(ownership_controls);
+    /// GET /bucket?default-storage-class
+    GetBucketDefaultStorageClass(default_storage_class);
+    /// PUT /bucket?default-storage-class
+    PutBucketDefaultStorageClass(default_storage_class);
     /// GET /bucket?notification
     GetBucketNotificationConfiguration(bucket_notification);
     /// PUT /bucket?notification
@@ -182,6 +186,8 @@ operations! {
     PutObjectTagging(object_tagging);
     /// DELETE /bucket/key?tagging
     DeleteObjectTagging(object_tagging);
+    /// GET /bucket/key?annotation
+    ListObjectAnnotations(object_annotations);
     /// GET /bucket/key?retention
     GetObjectRetention(object_lock);
     /// PUT /bucket/key?retention

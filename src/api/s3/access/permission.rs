@@ -81,6 +81,7 @@ actions! {
     GetAnalyticsConfiguration "GetAnalyticsConfiguration" Bucket Owner Neither;
     GetBucketAcl "GetBucketAcl" Bucket Owner OfBucket(Permission::ReadAcp);
     GetBucketCors "GetBucketCORS" Bucket Owner Neither;
+    GetBucketDefaultStorageClass "GetBucketDefaultStorageClass" Bucket Owner Neither;
     GetBucketLocation "GetBucketLocation" Bucket Read Neither;
     GetBucketLogging "GetBucketLogging" Bucket Owner Neither;
     GetBucketNotification "GetBucketNotification" Bucket Owner Neither;
@@ -113,9 +114,11 @@ actions! {
     ListBucketMultipartUploads "ListBucketMultipartUploads" Bucket Read OfBucket(Permission::Read);
     ListBucketVersions "ListBucketVersions" Bucket Read OfBucket(Permission::Read);
     ListMultipartUploadParts "ListMultipartUploadParts" Key Write OfBucket(Permission::Write);
+    ListObjectAnnotations "ListObjectAnnotations" Object Read Neither;
     ListenBucketNotification "ListenBucketNotification" Bucket Read Neither;
     PutBucketAcl "PutBucketAcl" Bucket Owner OfBucket(Permission::WriteAcp);
     PutBucketCors "PutBucketCORS" Bucket Owner Neither;
+    PutBucketDefaultStorageClass "PutBucketDefaultStorageClass" Bucket Owner Neither;
     PutBucketLogging "PutBucketLogging" Bucket Owner Neither;
     PutBucketNotification "PutBucketNotification" Bucket Owner Neither;
     PutBucketObjectLockConfiguration "PutBucketObjectLockConfiguration" Bucket Owner Neither;
@@ -254,6 +257,8 @@ pub(crate) fn requirement(operation: &Operation) -> Requirement {
         }
         Operation::GetBucketNotificationConfiguration(_) => Action::GetBucketNotification,
         Operation::PutBucketNotificationConfiguration(_) => Action::PutBucketNotification,
+        Operation::GetBucketDefaultStorageClass(_) => Action::GetBucketDefaultStorageClass,
+        Operation::PutBucketDefaultStorageClass(_) => Action::PutBucketDefaultStorageClass,
         Operation::GetBucketLogging(_) => Action::GetBucketLogging,
         Operation::PutBucketLogging(_) => Action::PutBucketLogging,
         Operation::GetBucketVersioning(_) => Action::GetBucketVersioning,
@@ -277,6 +282,7 @@ pub(crate) fn requirement(operation: &Operation) -> Requirement {
         Operation::GetObjectAttributes(_) => Action::GetObjectAttributes,
         Operation::GetObjectAcl(_) => Action::GetObjectAcl,
         Operation::PutObjectAcl(_) => Action::PutObjectAcl,
+        Operation::ListObjectAnnotations(_) => Action::ListObjectAnnotations,
         Operation::GetObjectTagging(_) => Action::GetObjectTagging,
         Operation::PutObjectTagging(_) => Action::PutObjectTagging,
         Operation::DeleteObjectTagging(_) => Action::DeleteObjectTagging,

@@ -26,11 +26,13 @@ const TIME: &[BorrowedFormatItem<'static>] =
     format_description!("[day]/[month repr:short]/[year]:[hour]:[minute]:[second] +0000");
 
 /// The resource names that AWS uses for a sub-resource of a bucket and of an object.
-const RESOURCES: [(&str, &str, &str); 22] = [
+const RESOURCES: [(&str, &str, &str); 24] = [
     ("accelerate", "ACCELERATE", "ACCELERATE"),
     ("acl", "ACL", "ACL"),
+    ("annotation", "OBJECT_ANNOTATIONS", "OBJECT_ANNOTATIONS"),
     ("attributes", "OBJECT_ATTRIBUTES", "OBJECT_ATTRIBUTES"),
     ("cors", "CORS", "CORS"),
+    ("default-storage-class", "DEFAULT_STORAGE_CLASS", "DEFAULT_STORAGE_CLASS"),
     ("delete", "MULTI_OBJECT_DELETE", "MULTI_OBJECT_DELETE"),
     ("encryption", "ENCRYPTION", "ENCRYPTION"),
     ("legal-hold", "LEGAL_HOLD", "LEGAL_HOLD"),

@@ -23,7 +23,7 @@ use quorate_network::signature;
 use super::router::SUB_RESOURCES;
 
 /// The object operations, as SDKs name them in the `x-id` parameter.
-const OBJECT_OPERATIONS: [&str; 25] = [
+const OBJECT_OPERATIONS: [&str; 26] = [
     "AbortMultipartUpload",
     "CompleteMultipartUpload",
     "CopyObject",
@@ -38,6 +38,7 @@ const OBJECT_OPERATIONS: [&str; 25] = [
     "GetObjectTagging",
     "GetObjectTorrent",
     "HeadObject",
+    "ListObjectAnnotations",
     "ListParts",
     "PutObject",
     "PutObjectAcl",
@@ -56,8 +57,16 @@ const OBJECT_OPERATIONS: [&str; 25] = [
 const OBJECT_PARAMETERS: [&str; 3] = ["partNumber", "uploadId", "versionId"];
 
 /// Sub-resources that apply only to objects.
-const OBJECT_RESOURCES: [&str; 7] =
-    ["attributes", "legal-hold", "renameObject", "restore", "retention", "select", "torrent"];
+const OBJECT_RESOURCES: [&str; 8] = [
+    "annotation",
+    "attributes",
+    "legal-hold",
+    "renameObject",
+    "restore",
+    "retention",
+    "select",
+    "torrent",
+];
 
 /// Header name prefixes that indicate an object if the request has no body. With a body they are
 /// ambiguous, because bucket configuration documents also have checksums.

@@ -99,8 +99,12 @@ const KNOWN_HEADERS: [&str; 72] = [
     WRITE_OFFSET_HEADER,
 ];
 /// Headers that are accepted only with the listed values, which have no effect.
-const RESTRICTED_VALUES: [(&str, &[&str]); 3] = [
+const RESTRICTED_VALUES: [(&str, &[&str]); 5] = [
     ("x-amz-api-version", &["2006-03-01"]),
+    // All buckets share one namespace.
+    ("x-amz-bucket-namespace", &["global"]),
+    // No object has annotations, so copying them and excluding them have the same result.
+    ("x-amz-object-annotation-directive", &["COPY", "EXCLUDE"]),
     // The restore status applies only to archived objects, and Quorate has none.
     ("x-amz-optional-object-attributes", &["RestoreStatus"]),
     // This header only advertises a client capability, which the server is free to ignore.
@@ -110,7 +114,7 @@ const RESTRICTED_VALUES: [(&str, &[&str]); 3] = [
 /// Headers that are treated as absent when empty, because applications send them for unset
 /// configuration options. Checksums, conditions, locks, customer-provided keys and copy sources are
 /// not in this list, because an empty value in those headers is a mistake that must be reported.
-const EMPTY_IS_ABSENT: [&str; 22] = [
+const EMPTY_IS_ABSENT: [&str; 23] = [
     "x-amz-acl",
     "x-amz-checksum-algorithm",
     "x-amz-checksum-mode",
@@ -121,6 +125,7 @@ const EMPTY_IS_ABSENT: [&str; 22] = [
     "x-amz-grant-write-acp",
     "x-amz-metadata-directive",
     "x-amz-mfa",
+    "x-amz-object-annotation-directive",
     "x-amz-object-ownership",
     "x-amz-request-payer",
     "x-amz-sdk-checksum-algorithm",
@@ -361,6 +366,8 @@ mod tests {
             ("x-amz-api-version", "2030-01-01"),
             ("x-amz-checksum-sha384", "AAAA"),
             ("x-amz-never-heard-of", "1"),
+            ("x-amz-object-annotation-directive", "REPLACE"),
+            ("x-amz-bucket-namespace", "account-regional"),
         ] {
             assert!(reject_unsupported(&with(name, value)).is_err(), "{name}");
         }
@@ -375,6 +382,10 @@ mod tests {
             ("x-amz-transition-default-minimum-object-size", "all_storage_classes_128K"),
             // Thanos sends the empty context with every SSE-KMS write.
             ("x-amz-server-side-encryption-context", "e30="),
+            // Version 2 of the AWS CLI sends this with CopyObject.
+            ("x-amz-object-annotation-directive", "EXCLUDE"),
+            ("x-amz-object-annotation-directive", "COPY"),
+            ("x-amz-bucket-namespace", "global"),
             ("x-amz-meta-a", "b"),
             ("x-amzn-trace-id", "t"),
             // CloudFront sends this with every request.

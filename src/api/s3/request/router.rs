@@ -40,6 +40,8 @@ pub(crate) enum Route {
     GetBucketOwnershipControls,
     PutBucketOwnershipControls,
     DeleteBucketOwnershipControls,
+    GetBucketDefaultStorageClass,
+    PutBucketDefaultStorageClass,
     GetBucketNotificationConfiguration,
     PutBucketNotificationConfiguration,
     GetBucketLogging,
@@ -69,6 +71,7 @@ pub(crate) enum Route {
     GetObjectTagging,
     PutObjectTagging,
     DeleteObjectTagging,
+    ListObjectAnnotations,
     GetObjectRetention,
     PutObjectRetention,
     GetObjectLegalHold,
@@ -86,7 +89,7 @@ pub(crate) enum Route {
 }
 
 /// Query parameters that select an operation, including unsupported operations.
-pub(crate) const SUB_RESOURCES: [&str; 43] = [
+pub(crate) const SUB_RESOURCES: [&str; 44] = [
     "abac",
     "accelerate",
     "acl",
@@ -95,6 +98,7 @@ pub(crate) const SUB_RESOURCES: [&str; 43] = [
     "append",
     "attributes",
     "cors",
+    "default-storage-class",
     "delete",
     "encryption",
     "intelligent-tiering",
@@ -195,6 +199,7 @@ pub(crate) fn route(request: &Request) -> Route {
     let Ok(sub) = sub_resource(request) else { return Route::Unsupported };
     let method = request.method.as_str();
     match (&request.bucket, &request.key) {
+        (None, None) if lists_directory_buckets(request) => Route::Unsupported,
         (None, None) if method == "GET" && sub.is_none() => Route::ListBuckets,
         (None, _) => Route::NotAllowed,
         _ if method == "POST" && sub.is_none() && request.query.has(QUERY_PARAMETER) => {
@@ -203,6 +208,12 @@ pub(crate) fn route(request: &Request) -> Route {
         (Some(_), None) => bucket_route(request, method, sub),
         (Some(_), Some(_)) => object_route(request, method, sub),
     }
+}
+
+/// Returns whether the query identifies ListDirectoryBuckets, which has the path of ListBuckets.
+fn lists_directory_buckets(request: &Request) -> bool {
+    request.query.has("max-directory-buckets")
+        || request.query.get("x-id") == Some("ListDirectoryBuckets")
 }
 
 /// Routes a request for a stream of events. MinIO's clients send its filters even if they are empty.
@@ -269,6 +280,8 @@ fn setting_route(method: &str, sub: &str) -> Route {
         ("GET", "encryption") => Route::GetBucketEncryption,
         ("PUT", "encryption") => Route::PutBucketEncryption,
         ("DELETE", "encryption") => Route::DeleteBucketEncryption,
+        ("GET", "default-storage-class") => Route::GetBucketDefaultStorageClass,
+        ("PUT", "default-storage-class") => Route::PutBucketDefaultStorageClass,
         ("GET", "ownershipControls") => Route::GetBucketOwnershipControls,
         ("PUT", "ownershipControls") => Route::PutBucketOwnershipControls,
         ("DELETE", "ownershipControls") => Route::DeleteBucketOwnershipControls,
@@ -284,6 +297,9 @@ fn object_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
         // This is GetPart, which reads the data of a part and is not supported.
         ("GET", Some("uploadId")) if request.query.has("part") => Route::Unsupported,
         ("GET", Some("uploadId")) => Route::ListParts,
+        // This is GetObjectAnnotation, which is not supported.
+        ("GET", Some("annotation")) if request.query.has("annotationName") => Route::Unsupported,
+        ("GET", Some("annotation")) => Route::ListObjectAnnotations,
         ("GET", Some("attributes")) => Route::GetObjectAttributes,
         ("GET", Some("acl")) => Route::GetObjectAcl,
         ("GET", Some("tagging")) => Route::GetObjectTagging,
@@ -360,7 +376,15 @@ mod tests {
             ("PUT", "/b/k?brand-new-thing", Route::Unsupported),
             ("PUT", "/b/k?brand-new-thing=", Route::Unsupported),
             ("DELETE", "/b?id=1&minio-inventory=", Route::Unsupported),
-            ("GET", "/b?default-storage-class=", Route::Unsupported),
+            ("GET", "/b?default-storage-class=", Route::GetBucketDefaultStorageClass),
+            ("PUT", "/b?default-storage-class", Route::PutBucketDefaultStorageClass),
+            ("DELETE", "/b?default-storage-class", Route::Unsupported),
+            ("GET", "/b/k?annotation&annotation-prefix=", Route::ListObjectAnnotations),
+            ("GET", "/b/k?annotation&annotationName=a", Route::Unsupported),
+            ("PUT", "/b/k?annotation&annotationName=a", Route::Unsupported),
+            ("DELETE", "/b/k?annotation&annotationName=a", Route::Unsupported),
+            ("GET", "/?x-id=ListDirectoryBuckets", Route::Unsupported),
+            ("GET", "/?max-directory-buckets=1", Route::Unsupported),
             ("GET", "/b/k?part=&partNumber=1&uploadId=u", Route::Unsupported),
             ("GET", "/b?list-type=2&prefix=&continuation-token=", Route::ListObjectsV2),
             ("PUT", "/b/k?x-amz-meta-a=", Route::PutObject),

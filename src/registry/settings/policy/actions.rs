@@ -88,10 +88,24 @@ const ACTIONS: [&str; 80] = [
     "RestoreObject",
 ];
 
+/// Further actions that a bucket policy may name since feature revision 5.
+const REVISION_5_ACTIONS: [&str; 3] =
+    ["GetBucketDefaultStorageClass", "ListObjectAnnotations", "PutBucketDefaultStorageClass"];
+
 /// Returns all action names with their `s3:` prefix, in lowercase because actions are
 /// case-insensitive.
 pub(super) fn all_actions() -> impl Iterator<Item = String> {
-    ACTIONS.iter().map(|name| format!("s3:{}", name.to_ascii_lowercase()))
+    ACTIONS.into_iter().chain(REVISION_5_ACTIONS).map(qualify)
+}
+
+fn qualify(name: &str) -> String {
+    format!("s3:{}", name.to_ascii_lowercase())
+}
+
+/// Returns whether a lowercase pattern matches only actions that feature revision 5 introduced.
+pub(super) fn needs_revision_5(pattern: &Pattern) -> bool {
+    let is_matched = |name: &str| pattern.may_match(&qualify(name));
+    REVISION_5_ACTIONS.into_iter().any(is_matched) && !ACTIONS.into_iter().any(is_matched)
 }
 
 /// Further actions of the services `s3` and `kv` that an identity policy may deny. The cluster either
