@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use quorate_base::types::BucketId;
+use quorate_cluster::membership::facts::POLICY_ACTIONS_REVISION;
 use quorate_cluster::tables::{Level, Outcome, TableId};
 
 use super::changes::RegistryRequest;
@@ -63,6 +64,13 @@ impl Registry {
         {
             self.require_outbox_support("policies that name s3:ListenBucketNotification")?;
         }
+        if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) =
+            &change
+            && policy.has_revision_5_actions()
+        {
+            let feature = "policy actions for annotations or the default storage class";
+            self.require_revision(POLICY_ACTIONS_REVISION, feature)?;
+        }
         if let SettingsChange::RateLimits(limits) = &change {
             self.check_rate_limits(*limits)?;
         }
@@ -91,7 +99,11 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] with the name of a member that must be upgraded.
     pub fn require_upgraded_members(&self, feature: &str) -> Result<(), RegistryError> {
-        let Some(older) = self.coordinator.member_below(1)? else { return Ok(()) };
+        self.require_revision(1, feature)
+    }
+
+    fn require_revision(&self, revision: u32, feature: &str) -> Result<(), RegistryError> {
+        let Some(older) = self.coordinator.member_below(revision)? else { return Ok(()) };
         let reason = format!(
             "node {older} runs a release that does not support {feature}; upgrade it first"
         );

@@ -30,7 +30,10 @@ pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
 pub const REVISION: &str = "revision";
 /// The feature revision of this release. Raise it for a feature that older members would ignore or
 /// misread.
-pub const CURRENT_REVISION: u32 = OUTBOX_REVISION;
+pub const CURRENT_REVISION: u32 = POLICY_ACTIONS_REVISION;
+/// The feature revision that introduced the policy actions for annotations and for the default
+/// storage class.
+pub const POLICY_ACTIONS_REVISION: u32 = 5;
 /// The feature revision that introduced the outbox, targets, sites, and the expiry and data types of
 /// the key-value API.
 pub const OUTBOX_REVISION: u32 = 4;

@@ -212,6 +212,12 @@ impl Policy {
         self.statements.as_deref().unwrap_or_default().iter().any(Statement::needs_identities)
     }
 
+    /// Returns whether the policy names an action that feature revision 5 introduced. An older node
+    /// cannot parse such a policy, and would deny every request to the bucket.
+    pub(crate) fn has_revision_5_actions(&self) -> bool {
+        self.statements.as_deref().unwrap_or_default().iter().any(Statement::has_revision_5_actions)
+    }
+
     /// Returns whether the policy uses a condition key that older nodes do not support. Those nodes
     /// cannot parse such a policy.
     pub(super) fn has_recent_keys(&self) -> bool {

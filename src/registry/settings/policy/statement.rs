@@ -205,6 +205,11 @@ impl Statement {
         self.conditions.iter().any(Condition::has_recent_key)
     }
 
+    /// Returns whether the statement names an action that feature revision 5 introduced.
+    pub(super) fn has_revision_5_actions(&self) -> bool {
+        self.actions.listed.iter().any(actions::needs_revision_5)
+    }
+
     /// Returns whether the statement applies to the request, whose action must be in lowercase.
     pub(super) fn applies(&self, request: &PolicyQuery<'_>) -> bool {
         // The early stage resolves unknown values in the caller's favor. The final stage resolves
