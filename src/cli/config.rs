@@ -9,7 +9,7 @@ use clap::Subcommand;
 use quorate_node::config::{ConfigError, with_minio_env_file};
 use quorate_node::preflight;
 
-use super::config_source::ConfigSource;
+use super::config_source::{ConfigSource, ResolvedConfig};
 use super::report::Report;
 
 #[derive(Subcommand, Debug)]
@@ -46,13 +46,14 @@ pub(super) fn relevant_variables(
 /// Runs `quorate config`.
 pub(super) async fn run(command: ConfigCommand) -> anyhow::Result<Report> {
     let ConfigCommand::Check { file } = command;
-    let config = ConfigSource::from_file(file.clone()).resolve_for_start()?.config;
+    let ResolvedConfig { config, extensions, .. } =
+        ConfigSource::from_file(file.clone()).resolve_for_start()?;
     let problems = preflight(&config).await;
     if !problems.is_empty() {
         return Err(ConfigError::Unusable(problems).into());
     }
     let mut text = format!("{} is valid. Effective settings:\n", file.display());
-    for (setting, value) in config.understood() {
+    for (setting, value) in config.understood().into_iter().chain(extensions.changed_settings()) {
         text += &format!("  {setting} = {value}\n");
     }
     text += &format!("Next: quorate server --config {}\n", file.display());

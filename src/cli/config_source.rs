@@ -13,8 +13,9 @@ use rustix::system::uname;
 
 use quorate_base::env::OsEntropy;
 use quorate_node::config::{
-    CompletedConfig, Config, DirectoryChoice, FilelessMode, GeneratedSettings, InitialResources,
-    MIGRATION_GUIDE, MinioVariables, RootCredential, Secret, StartingUser,
+    CompletedConfig, Config, DirectoryChoice, ExtendedConfig, Extensions, FilelessMode,
+    GeneratedSettings, InitialResources, MIGRATION_GUIDE, MinioVariables, RootCredential, Secret,
+    StartingUser,
 };
 
 use super::config::relevant_variables;
@@ -50,6 +51,7 @@ pub(super) struct ConfigSource {
 /// Fully resolved configuration of a node.
 pub(super) struct ResolvedConfig {
     pub(super) config: Config,
+    pub(super) extensions: Extensions,
     pub(super) generated: Option<GeneratedSettings>,
     pub(super) initial_resources: InitialResources,
     /// Mode of a node that runs without a configuration file, or `None` if the node has a file.
@@ -129,6 +131,13 @@ impl ConfigSource {
         &self,
         environment: impl Iterator<Item = (OsString, OsString)>,
     ) -> anyhow::Result<Config> {
+        Ok(self.read_extended(environment)?.config)
+    }
+
+    fn read_extended(
+        &self,
+        environment: impl Iterator<Item = (OsString, OsString)>,
+    ) -> anyhow::Result<ExtendedConfig> {
         let home = std::env::home_dir();
         let user = StartingUser { is_root: geteuid().is_root(), home: home.as_deref() };
         let environment: Vec<_> = relevant_variables(environment)?.collect();
@@ -139,13 +148,13 @@ impl ConfigSource {
             .into_iter()
             .chain(environment)
             .chain(self.overrides_from_flags.clone());
-        let mut config = match self.fileless() {
-            None => Config::load(self.config.as_deref(), variables)?,
-            Some(fileless) => Config::without_file(fileless, user, variables)?,
+        let ExtendedConfig { mut config, extensions } = match self.fileless() {
+            None => ExtendedConfig::load(self.config.as_deref(), variables)?,
+            Some(fileless) => ExtendedConfig::without_file(fileless, user, variables)?,
         };
         let data_dir = self.data.as_ref().or(self.positional.as_ref());
         config.node.data_dir = minio.data_dir(data_dir.unwrap_or(&config.node.data_dir), choice)?;
-        Ok(config)
+        Ok(ExtendedConfig { config, extensions })
     }
 
     fn directory_choice(&self, environment: &[(String, String)]) -> DirectoryChoice {
@@ -178,7 +187,7 @@ impl ConfigSource {
     /// # Errors
     /// Returns an error if a node could not start with this configuration.
     pub(super) fn resolve(&self) -> anyhow::Result<ResolvedConfig> {
-        let config = self.read(std::env::vars_os())?;
+        let ExtendedConfig { config, extensions } = self.read_extended(std::env::vars_os())?;
         let mut initial_resources =
             InitialResources::read(relevant_variables(std::env::vars_os())?)?;
         let hostname = uname().nodename().to_string_lossy().into_owned();
@@ -191,7 +200,7 @@ impl ConfigSource {
         {
             initial_resources.root = root;
         }
-        Ok(ResolvedConfig { config, generated, initial_resources, fileless })
+        Ok(ResolvedConfig { config, extensions, generated, initial_resources, fileless })
     }
 }
 

@@ -15,7 +15,7 @@ use quorate_node::config::{
     Config, FilelessMode, GeneratedSettings, Log, LogFormat, MinioVariables, RootCredential,
     ignored_minio_variables,
 };
-use quorate_node::{EmptyDirectory, ServeOptions};
+use quorate_node::{EmptyDirectory, ServeExtras, ServeOptions};
 
 use super::config::relevant_variables;
 use super::config_source::{
@@ -72,7 +72,7 @@ pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
 }
 
 async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report> {
-    let ResolvedConfig { config, generated, initial_resources, fileless } =
+    let ResolvedConfig { config, extensions, generated, initial_resources, fileless } =
         args.source()?.resolve_for_start()?;
     start_logging(&config.log)?;
     let ignored =
@@ -101,6 +101,7 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
             && (is_dev || (fileless.is_some() && std::io::stdout().is_terminal())),
     };
     let webhooks = MinioVariables::new(relevant_variables(std::env::vars_os())?).webhooks()?;
+    let extras = ServeExtras { extensions, webhooks };
     let (ready, is_ready) = oneshot::channel();
     let options = ServeOptions {
         config,
@@ -113,7 +114,7 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
     let mut hangup = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     tokio::select! {
         biased;
-        result = Box::pin(quorate_node::serve_with_webhooks(options, webhooks)) => result?,
+        result = Box::pin(quorate_node::serve_with(options, extras)) => result?,
         failed = startup_message.print_when_ready(is_ready) => failed.map(|never| match never {})?,
         // A development node exits when its terminal closes, like any foreground process.
         Some(()) = hangup.recv(), if is_dev => {}

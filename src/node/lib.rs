@@ -52,6 +52,5 @@ mod workers;
 
 pub use preflight::preflight;
 pub use rejoin::EmptyDirectory;
-pub use serve::serve_with_webhooks;
-pub use serve::{ServeOptions, serve};
+pub use serve::{ServeExtras, ServeOptions, serve, serve_with};
 pub use start::{Node, NodeEnvironment, NodeSettings, StartError, StoredState};

@@ -39,7 +39,7 @@ use super::admin::control::AdminBackend;
 use super::admin::traffic::TrafficHistory;
 use super::audit::RequestLogs;
 use super::certificates;
-use super::config::{Config, GeneratedSettings, InitialResources};
+use super::config::{Config, Extensions, GeneratedSettings, InitialResources};
 use super::console::{self, ConsoleBackends, ConsoleHandlers};
 use super::discovery::Discovery;
 use super::layout_overrides::warn_about_overrides;
@@ -94,20 +94,26 @@ pub struct ServeOptions {
     pub tasks: Arc<dyn Tasks>,
 }
 
+/// The arguments of [`serve_with`] that the exported [`ServeOptions`] cannot hold.
+#[derive(Default)]
+pub struct ServeExtras {
+    /// The configuration keys that [`Config`] does not hold.
+    pub extensions: Extensions,
+    /// The targets to store before the node reports ready.
+    pub webhooks: Vec<Target>,
+}
+
 /// Runs a node until it receives SIGTERM or SIGINT. SIGHUP reloads the TLS certificate.
 ///
 /// # Errors
 /// Returns an error if the node cannot start or must stop because of a fault. The message includes
 /// the remedy.
 pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
-    serve_with_webhooks(options, Vec::new()).await
+    serve_with(options, ServeExtras::default()).await
 }
 
-/// Runs a node like [`serve`], and stores `webhooks` as targets before the node reports ready.
-pub async fn serve_with_webhooks(
-    options: ServeOptions,
-    webhooks: Vec<Target>,
-) -> anyhow::Result<()> {
+/// Runs a node like [`serve`], and also applies `extras`.
+pub async fn serve_with(options: ServeOptions, extras: ServeExtras) -> anyhow::Result<()> {
     options.config.check()?;
     // Install the handlers first, so that these signals no longer kill the process. Without a
     // handler, PID 1 of a container would ignore them.
@@ -119,7 +125,7 @@ pub async fn serve_with_webhooks(
             log::info!("stopped during startup");
             return Ok(());
         }
-        running = Box::pin(RunningNode::start(options, webhooks, hangups)) => running?,
+        running = Box::pin(RunningNode::start(options, extras, hangups)) => running?,
     };
     let result = running.wait_for_stop(&mut stop).await;
     running.stop().await;
@@ -138,7 +144,7 @@ struct RunningNode {
 impl RunningNode {
     async fn start(
         options: ServeOptions,
-        webhooks: Vec<Target>,
+        extras: ServeExtras,
         hangups: Signal,
     ) -> anyhow::Result<Self> {
         let ServeOptions {
@@ -188,7 +194,9 @@ impl RunningNode {
             admin_backend(&config, &node, secrets, Discovery::start(&config, &node, &gossip))?;
         let logs = RequestLogs::start(&config, &node).await?;
         let (tls, recorder) = (certificate.as_ref(), logs.recorder.clone());
-        let servers = listen(&config, &admin_backend, tls, connection_limit, recorder).await?;
+        let servers =
+            listen(&config, &extras.extensions, &admin_backend, tls, connection_limit, recorder)
+                .await?;
         if let Some(certificate) = certificate.clone() {
             // This is the only place that sets the certificate, so the call cannot fail.
             drop(node.certificate.set(certificate));
@@ -197,7 +205,7 @@ impl RunningNode {
             expect: config.cluster.expect,
             peers: config.cluster.peers.clone(),
             resources: initial_resources,
-            webhooks,
+            webhooks: extras.webhooks,
             ready,
         };
         node_environment
@@ -461,6 +469,7 @@ fn admin_backend(
 /// budget of `connection_limit`.
 async fn listen(
     config: &Config,
+    extensions: &Extensions,
     admin_backend: &Arc<AdminBackend>,
     certificate: Option<&Tls>,
     connection_limit: usize,
@@ -480,7 +489,8 @@ async fn listen(
     let health = Arc::clone(admin_backend) as Arc<dyn Health>;
     let federation = super::federation::start(config, &admin_backend.node)?;
     let backends = (&admin_backend.node, health, Arc::clone(&federation));
-    let (s3, kv) = open_client_ports(&mut listeners, config, backends, certificate).await?;
+    let (s3, kv) =
+        open_client_ports(&mut listeners, config, extensions, backends, certificate).await?;
     let token = config.admin.token.as_ref().context("admin.token is missing")?;
     let admin = router(routes_with(
         Arc::clone(admin_backend),
@@ -507,6 +517,7 @@ async fn listen(
 async fn open_client_ports(
     listeners: &mut HttpListeners,
     config: &Config,
+    extensions: &Extensions,
     (node, health, federation): (&Arc<Node>, Arc<dyn Health>, Arc<Federation>),
     certificate: Option<&Tls>,
 ) -> anyhow::Result<(Api, Api)> {
@@ -530,6 +541,7 @@ async fn open_client_ports(
             bodies_max: max_concurrent_bodies(config),
         },
     )
+    .with_ignored_headers(extensions.s3.ignored_headers.clone())
     .with_notifier(node.notifier.get().cloned())
     .with_watch_hub(node.watch_hub.clone());
     let rate_limiter = frontend.rate_limiter();

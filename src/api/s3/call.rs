@@ -20,6 +20,7 @@ use super::endpoints::welcome::ConsolePorts;
 use super::error::S3Error;
 use super::reply::RequestIds;
 use super::request::Request;
+use super::request::ignored_headers::IgnoredHeader;
 
 /// State shared by all requests of the frontend.
 pub(crate) struct FrontendState {
@@ -46,6 +47,8 @@ pub(crate) struct FrontendState {
     pub(crate) admission: Admission,
     /// The rate limits of accounts and buckets.
     pub(crate) limiter: RateLimiter,
+    /// The headers that are removed from a request after its signature has been verified.
+    pub(crate) ignored_headers: OnceLock<Vec<IgnoredHeader>>,
     /// The feed of changes, without which clients cannot listen.
     pub(crate) watch_hub: OnceLock<WatchHub>,
     /// The sender of `s3:ObjectAccessed` events.

@@ -43,6 +43,7 @@ use super::reply::{self, Reply, RequestIds};
 use super::request::Request;
 use super::request::addressing;
 use super::request::headers::{self, LEVEL_HEADER};
+use super::request::ignored_headers::IgnoredHeader;
 
 /// Timeout for receiving the fields of a browser form. It is short because the sender is
 /// unauthenticated until the fields have arrived.
@@ -100,6 +101,7 @@ impl S3Frontend {
             clock: config.clock,
             entropy: config.entropy,
             admission: Admission::new(config.requests_max, config.bodies_max),
+            ignored_headers: OnceLock::new(),
             watch_hub: OnceLock::new(),
             notifier: OnceLock::new(),
             placements: OnceLock::new(),
@@ -118,6 +120,14 @@ impl S3Frontend {
     /// Returns this frontend with the notifier that sends the events of its reads.
     pub fn with_notifier(self, notifier: Option<quorate_sync::events::Notifier>) -> Self {
         drop(notifier.map(|notifier| self.shared.notifier.set(notifier)));
+        self
+    }
+
+    /// Returns this frontend with the unknown headers that it ignores instead of rejecting them.
+    /// Only the first call has an effect.
+    #[must_use]
+    pub fn with_ignored_headers(self, names: Vec<IgnoredHeader>) -> Self {
+        self.shared.ignored_headers.get_or_init(|| names);
         self
     }
 
@@ -355,6 +365,9 @@ impl S3Frontend {
     ) -> Result<Admitted, S3Error> {
         let shared = &self.shared;
         headers::remove_empty(&mut request.base.headers);
+        for name in shared.ignored_headers.get().into_iter().flatten() {
+            request.base.headers.remove(name.as_str());
+        }
         addressing::check(&request, |name| self.is_candidate_bucket(&request, name, &caller))?;
         let operation = Operation::parse(&request).map_err(|error| match caller {
             // Do not reveal to anonymous callers which features are unsupported.

@@ -19,7 +19,8 @@
 //!    anonymous. Every operation on a bucket goes through `access::authorize`: handlers obtain
 //!    buckets and objects only from its result.
 //! 2. An unsupported header, condition or sub-resource is rejected, never ignored
-//!    (`request::headers`, `request::router`).
+//!    (`request::headers`, `request::router`). The only exceptions are the unknown headers that the
+//!    operator lists (`request::ignored_headers`).
 //! 3. A body is polled only after its request has been authenticated and authorized, so a client
 //!    that waits for `100 Continue` is rejected before it sends the body. Only the fields of a
 //!    browser form are read earlier, because they contain the signature. An object body is never
@@ -59,6 +60,7 @@ pub use access_log::{AccessLog, AccessLogConfig};
 pub use endpoints::health::Health;
 pub use endpoints::welcome::ConsolePorts;
 pub use frontend::{S3Config, S3Frontend};
+pub use request::ignored_headers::{IgnoredHeader, IgnoredHeaderError};
 pub use website::WebsiteFrontend;
 
 #[cfg(test)]

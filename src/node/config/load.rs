@@ -5,13 +5,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
-use toml::de::DeTable;
+use toml::de::{DeTable, DeValue, Deserializer};
 use toml::{Table, Value};
 
 use quorate_base::types::{TextDecodeError, decode_text, trim_value};
 
 use super::check::Fault;
-use super::keys::{keys_of, nearest, sections};
+use super::extensions::{ExtendedConfig, Extensions};
+use super::keys::{extension_keys, keys_of, nearest, sections};
 use super::sections::Config;
 use super::values::Secret;
 use super::variables;
@@ -84,6 +85,51 @@ fn list(faults: &[Fault]) -> String {
     faults.iter().map(|fault| format!("\n  {fault}")).collect()
 }
 
+impl ExtendedConfig {
+    /// Works like [`Config::load`], but also returns the keys that [`Config`] does not hold.
+    ///
+    /// # Errors
+    /// Returns a [`ConfigError`] that names the file and line, or the variable.
+    pub fn load(
+        path: Option<&Path>,
+        environment: impl Iterator<Item = (String, String)>,
+    ) -> Result<Self, ConfigError> {
+        let mut table = match path {
+            Some(path) => read_file(path)?,
+            None => Table::new(),
+        };
+        for (variable, text) in environment {
+            variables::apply(&mut table, &variable, &text)?;
+        }
+        let mut loaded = Self::from_table(table).map_err(|error| ConfigError::Malformed {
+            origin: "configuration".to_owned(),
+            reason: error.to_string(),
+        })?;
+        loaded.config.read_secrets()?;
+        Ok(loaded)
+    }
+
+    /// Deserializes each key of `table` into the struct that holds the key.
+    pub(super) fn from_table(table: Table) -> Result<Self, toml::de::Error> {
+        let mut remaining = table.clone();
+        for (section, key) in extension_keys() {
+            if let Some(Value::Table(values)) = remaining.get_mut(section) {
+                values.remove(key);
+            }
+        }
+        let config = Config::deserialize(Value::Table(remaining))?;
+        Ok(Self { config, extensions: Extensions::deserialize(Value::Table(table))? })
+    }
+
+    /// Returns only the [`Config`], or an error if that would discard a setting.
+    pub(super) fn into_config(self) -> Result<Config, ConfigError> {
+        let changed = self.extensions.changed_settings();
+        let Some(&(key, _)) = changed.first() else { return Ok(self.config) };
+        let reason = "only the quorate binary supports this key; remove it".to_owned();
+        Err(ConfigError::Malformed { origin: key.to_owned(), reason })
+    }
+}
+
 impl Config {
     /// Loads the file at `path`, if there is one, and overrides it with the `QUORATE_SECTION__KEY`
     /// variables in `environment`. Secrets are then read from their files. This method does not
@@ -95,29 +141,7 @@ impl Config {
         path: Option<&Path>,
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Self, ConfigError> {
-        let table = match path {
-            Some(path) => read_file(path)?,
-            None => Table::new(),
-        };
-        Self::with_variables(table, environment)
-    }
-
-    /// Works like [`load`](Self::load), but takes an already parsed `table` instead of a file.
-    ///
-    /// # Errors
-    /// Returns a [`ConfigError`] that names the invalid variable.
-    pub(super) fn with_variables(
-        mut table: Table,
-        environment: impl Iterator<Item = (String, String)>,
-    ) -> Result<Self, ConfigError> {
-        for (variable, text) in environment {
-            variables::apply(&mut table, &variable, &text)?;
-        }
-        let mut config = Self::deserialize(Value::Table(table)).map_err(|error| {
-            ConfigError::Malformed { origin: "configuration".to_owned(), reason: error.to_string() }
-        })?;
-        config.read_secrets()?;
-        Ok(config)
+        ExtendedConfig::load(path, environment)?.into_config()
     }
 
     fn read_secrets(&mut self) -> Result<(), ConfigError> {
@@ -171,7 +195,7 @@ fn read_file(path: &Path) -> Result<Table, ConfigError> {
         origin: at(error.span()).to_string(),
         reason: error.message().to_owned(),
     };
-    let document = DeTable::parse(&text).map_err(|error| {
+    let mut document = DeTable::parse(&text).map_err(|error| {
         let line = line_of(&text, error.span()).and_then(|line| text.lines().nth(line - 1));
         let reason = format!("{}{}", error.message(), line.map(paste_hint).unwrap_or_default());
         ConfigError::Malformed { origin: at(error.span()).to_string(), reason }
@@ -184,9 +208,16 @@ fn read_file(path: &Path) -> Result<Table, ConfigError> {
             known_key(key.get_ref(), keys, at(Some(key.span())).to_string())?;
         }
     }
-    // Parse twice: into the struct to get errors with line numbers, and into a table that variables
+    for (section, key) in extension_keys() {
+        let value = document.get_mut().get_mut(section).map(toml::Spanned::get_mut);
+        if let Some(DeValue::Table(values)) = value {
+            values.remove(key);
+        }
+    }
+    // Parse into the structs to get errors with line numbers, and then into a table that variables
     // can override.
-    toml::from_str::<Config>(&text).map_err(malformed)?;
+    Config::deserialize(Deserializer::from(document)).map_err(malformed)?;
+    toml::from_str::<Extensions>(&text).map_err(malformed)?;
     text.parse().map_err(malformed)
 }
 

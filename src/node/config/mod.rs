@@ -7,12 +7,13 @@
 //! 3. A configuration that passes [`Config::check`] contains no value that is rejected later.
 //! 4. Secrets never appear in `Debug` output or in errors.
 //!
-//! Each component receives only the section that it needs.
+//! Each component receives only the section that it needs. New keys belong in [`Extensions`].
 
 mod audit;
 mod check;
 mod classes;
 mod disks;
+mod extensions;
 mod fileless;
 mod generated;
 mod index;
@@ -37,6 +38,7 @@ mod tests;
 pub use audit::Audit;
 pub use check::Fault;
 pub use classes::Classes;
+pub use extensions::{ExtendedConfig, Extensions, S3Extensions};
 pub use fileless::{FilelessMode, StartingUser};
 pub(super) use generated::derived_admin_token;
 pub use generated::{CompletedConfig, GeneratedSettings, GeneratedSettingsError};

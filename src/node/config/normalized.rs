@@ -133,14 +133,15 @@ fn list(items: &[impl Display]) -> String {
 #[cfg(test)]
 mod tests {
     use super::Config;
-    use crate::config::Secret;
     use crate::config::keys::{keys_of, sections};
     use crate::config::variables::apply;
+    use crate::config::{Extensions, Secret};
     use quorate_base::types::ByteCount;
 
     #[test]
     fn every_setting_but_secrets_is_shown() {
-        let shown: Vec<&str> = Config::default().settings().iter().map(|(key, _)| *key).collect();
+        let settings = [Config::default().settings(), Extensions::default().settings()].concat();
+        let shown: Vec<&str> = settings.iter().map(|(key, _)| *key).collect();
         for section in sections() {
             for key in keys_of(section).unwrap() {
                 let setting = format!("{section}.{key}");
@@ -182,7 +183,7 @@ mod tests {
 
     #[test]
     fn every_default_value_is_accepted_from_an_environment_variable() {
-        let settings = Config::default().settings();
+        let settings = [Config::default().settings(), Extensions::default().settings()].concat();
         for (name, value) in settings.iter().filter(|(name, _)| name.contains('.')) {
             let variable = format!("QUORATE_{}", name.replace('.', "__").to_uppercase());
             let without_explanation = value.split(" (").next().unwrap();

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::keys::{keys_of, sections};
-use super::{Config, ConfigError, LogFormat, Secret};
+use super::{Config, ConfigError, ExtendedConfig, LogFormat, Secret};
 use quorate_base::types::ByteCount;
 use quorate_cluster::tables::Level;
 
@@ -64,6 +64,38 @@ fn every_key_is_documented() {
             assert!(found.contains(&(section, key)), "[{section}] {key} is not documented");
         }
     }
+}
+
+#[test]
+fn ignored_headers_come_from_the_file_or_from_a_variable() {
+    let (_directory, path) = write_config("[s3]\nregion = 'eu'\nignored_headers = [' X-Amz-A ']");
+    let names = |value: Option<&str>| {
+        let variable = value.map(|it| ("QUORATE_S3__IGNORED_HEADERS".to_owned(), it.to_owned()));
+        let loaded = ExtendedConfig::load(Some(&path), variable.into_iter()).unwrap();
+        assert_eq!(loaded.config.s3.region.as_deref(), Some("eu"));
+        let names = loaded.extensions.s3.ignored_headers;
+        names.iter().map(|name| name.as_str().to_owned()).collect::<Vec<_>>()
+    };
+
+    assert_eq!(names(None), ["x-amz-a"]);
+    assert_eq!(names(Some(" x-amz-b , X-AMZ-C,")), ["x-amz-b", "x-amz-c"]);
+    assert!(names(Some("")).is_empty());
+}
+
+#[test]
+fn a_header_that_cannot_be_ignored_is_reported_with_its_origin() {
+    let text = load("[s3]\nignored_headers = ['x-amz-mfa']", &[]).unwrap_err().to_string();
+    assert!(text.contains("quorate.toml:2: cannot ignore 'x-amz-mfa'"), "{text}");
+
+    let text = load("", &[("QUORATE_S3__IGNORED_HEADERS", "x-amz-acl")]).unwrap_err().to_string();
+    assert!(text.starts_with("QUORATE_S3__IGNORED_HEADERS: cannot ignore"), "{text}");
+}
+
+#[test]
+fn config_does_not_silently_discard_an_extension() {
+    let text = load("[s3]\nignored_headers = ['x-amz-a']", &[]).unwrap_err().to_string();
+
+    assert!(text.starts_with("s3.ignored_headers: "), "{text}");
 }
 
 #[test]

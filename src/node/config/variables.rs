@@ -7,14 +7,13 @@
 //!   Kubernetes sets `QUORATE_PORT` and similar variables in every container. Variables that
 //!   resemble no setting are ignored.
 
-use serde::Deserialize;
 use toml::{Table, Value};
 
 use quorate_base::types::trim_value;
 
+use super::extensions::ExtendedConfig;
 use super::keys::{keys_of, sections};
 use super::load::{ConfigError, known_key, known_section};
-use super::sections::Config;
 
 const PREFIX: &str = "QUORATE_";
 
@@ -37,7 +36,8 @@ const NON_CONFIG_VARIABLES: [&str; 12] = [
 
 /// Keys that hold lists, for which an empty variable means an empty list. Any other empty variable
 /// counts as unset.
-const LIST_KEYS: [&str; 4] = ["disks", "peers", "root_domains", "trusted_proxies"];
+const LIST_KEYS: [&str; 5] =
+    ["disks", "ignored_headers", "peers", "root_domains", "trusted_proxies"];
 
 /// Maximum edit distance at which an unknown variable counts as a misspelling.
 const EDIT_DISTANCE_MAX: usize = 2;
@@ -73,7 +73,7 @@ pub(super) fn apply(table: &mut Table, variable: &str, text: &str) -> Result<(),
     values.insert(key, Value::String(text.to_owned()));
     // Validate the value immediately, so that the error can name the variable.
     let section_only = Table::from_iter([(section, Value::Table(values.clone()))]);
-    match Config::deserialize(Value::Table(section_only)) {
+    match ExtendedConfig::from_table(section_only) {
         Ok(_) => Ok(()),
         Err(error) => Err(ConfigError::Malformed {
             origin: variable.to_owned(),

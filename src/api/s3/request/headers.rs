@@ -4,7 +4,7 @@ use http::{HeaderMap, HeaderValue};
 
 use crate::s3::error::{Code, S3Error};
 use crate::s3::features::encryption;
-use crate::s3::request::Request;
+use crate::s3::request::{Request, SIGNATURE_PARAMETERS};
 use quorate_catalog::NewObject;
 use quorate_cluster::tables::{Level, ParseLevelError};
 use quorate_registry::MAX_REPLICATION_FACTOR;
@@ -111,6 +111,47 @@ const RESTRICTED_VALUES: [(&str, &[&str]); 5] = [
     ("x-amz-te", &["append-md5"]),
 ];
 
+/// Unsupported headers on whose effect a client relies.
+const REJECTED_HEADERS: [&str; 4] =
+    ["x-amz-client-token", "x-amz-create-session-mode", "x-amz-mfa", "x-amz-rename-source"];
+/// Name fragments that mark an unsupported header as a restriction, even if the header is newer than
+/// this release.
+const RESTRICTION_MARKERS: [&str; 7] = [
+    "-checksum-",
+    "-copy-source-",
+    "-encryption",
+    "-expected-",
+    "-grant-",
+    "-if-",
+    "-object-lock-",
+];
+
+/// Returns whether the lowercase `x-amz-*` header `name` is accepted with at least one value.
+pub(super) fn is_handled(name: &str) -> bool {
+    KNOWN_HEADERS.binary_search(&name).is_ok()
+        || RESTRICTED_VALUES.iter().any(|(other, _)| *other == name)
+        || name.starts_with("x-amz-meta-")
+        || name == "x-amz-user-agent"
+}
+
+/// Returns whether the unsupported header `name` is rejected deliberately, and not merely unknown.
+pub(super) fn is_rejected(name: &str) -> bool {
+    REJECTED_HEADERS.contains(&name)
+        || RESTRICTION_MARKERS.into_iter().any(|marker| name.contains(marker))
+}
+
+/// Returns the 501 error for an `x-amz-*` header that is not handled.
+fn unhandled_error(name: &str) -> S3Error {
+    if is_rejected(name) || SIGNATURE_PARAMETERS.contains(&name) {
+        return S3Error::unsupported_header(name);
+    }
+    let message = format!(
+        "The header {name} implies functionality that is not implemented. If the header is safe to \
+         ignore, add it to s3.ignored_headers on every node."
+    );
+    S3Error::with(Code::NotImplemented, message).detail("Header", name)
+}
+
 /// Headers that are treated as absent when empty, because applications send them for unset
 /// configuration options. Checksums, conditions, locks, customer-provided keys and copy sources are
 /// not in this list, because an empty value in those headers is a mistake that must be reported.
@@ -181,8 +222,8 @@ pub(crate) fn reject_unsupported(request: &Request) -> Result<(), S3Error> {
             }
             return Err(S3Error::unsupported_header(name).detail("Value", value));
         }
-        if KNOWN_HEADERS.binary_search(&name).is_err() && name != "x-amz-user-agent" {
-            return Err(S3Error::unsupported_header(name));
+        if !is_handled(name) {
+            return Err(unhandled_error(name));
         }
     }
     Ok(())
@@ -393,6 +434,16 @@ mod tests {
         ] {
             assert!(reject_unsupported(&with(name, value)).is_ok(), "{name}");
         }
+    }
+
+    #[test]
+    fn the_error_names_the_setting_only_if_the_header_can_be_ignored() {
+        let names_setting = |name: &str| {
+            reject_unsupported(&with(name, "1")).unwrap_err().message.contains("s3.ignored_headers")
+        };
+
+        assert!(names_setting("x-amz-never-heard-of"));
+        assert!(!names_setting("x-amz-mfa") && !names_setting("x-amz-te"));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 pub(super) mod addressing;
 pub(super) mod conditions;
 pub(super) mod headers;
+pub(super) mod ignored_headers;
 pub(super) mod range;
 pub(super) mod router;
 

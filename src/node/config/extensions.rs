@@ -1,0 +1,59 @@
+//! The configuration keys that are stored outside [`Config`].
+//!
+//! `Config` and its sections are exported with public fields, so a new field would break the struct
+//! literals of other crates. New keys are therefore fields of [`Extensions`], which the facade does
+//! not export. Operators see no difference, because the keys share their sections and variables.
+//!
+//! To add a key, add a field here, list it in [`Extensions::settings`], and document it in
+//! `config/quorate.toml`. The first such key of a section also needs an entry in
+//! `keys::extension_keys`.
+
+use serde::Deserialize;
+
+use quorate_api::s3::IgnoredHeader;
+
+use super::sections::Config;
+use super::values::list;
+
+/// All settings of one node.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ExtendedConfig {
+    /// The keys that the exported structs hold.
+    pub config: Config,
+    /// All other keys.
+    pub extensions: Extensions,
+}
+
+/// The keys that [`Config`] does not hold, by section. Deserialization skips all other keys.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Extensions {
+    /// Further keys of the `[s3]` section.
+    pub s3: S3Extensions,
+}
+
+/// Further keys of the `[s3]` section.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct S3Extensions {
+    /// Unknown `x-amz-*` request headers that are ignored instead of rejected.
+    #[serde(deserialize_with = "list")]
+    pub ignored_headers: Vec<IgnoredHeader>,
+}
+
+impl Extensions {
+    /// Returns the settings that differ from the defaults, with normalized values.
+    #[must_use]
+    pub fn changed_settings(&self) -> Vec<(&'static str, String)> {
+        let defaults = Self::default().settings();
+        self.settings().into_iter().filter(|setting| !defaults.contains(setting)).collect()
+    }
+
+    /// Returns every key in the form `section.key`, with its normalized value.
+    pub(super) fn settings(&self) -> Vec<(&'static str, String)> {
+        let names: Vec<&str> = self.s3.ignored_headers.iter().map(IgnoredHeader::as_str).collect();
+        vec![("s3.ignored_headers", names.join(", "))]
+    }
+}
