@@ -1,0 +1,138 @@
+"""The data directories of commit 0e08512 open completely, and its sites can be upgraded one node at a time."""
+
+import contextlib
+import json
+import pathlib
+import shutil
+import tarfile
+from collections.abc import Callable, Iterator
+
+import pytest
+
+import data_0e08512 as stored
+import former
+from cluster import Cluster, until
+from load import Load
+from prerequisites import former_binary
+from receivers import Webhook, subscribe
+from site_pair import Writers, contents, copy_states, eventually
+from test_members import Race, must_be_rare
+from test_upgrade import upgrade
+from test_upgrade_e5f7cb7 import wait_for_requests
+
+OLD_BINARY = former_binary("0e08512")
+Unpacked = tuple[Cluster, Cluster, stored.Facts]
+
+
+@pytest.fixture
+def new_webhook() -> Iterator[Callable[[], Webhook]]:
+    with contextlib.ExitStack() as stack:
+
+        def start() -> Webhook:
+            webhook = Webhook().start()
+            stack.callback(webhook.stop)
+            return webhook
+
+        yield start
+
+
+@pytest.fixture
+def unpacked(tmp_path: pathlib.Path) -> Iterator[Unpacked]:
+    """Both sites of the fixture on this release and still disconnected, and the facts that the fixture records."""
+    with tarfile.open(stored.FIXTURE) as archive:
+        archive.extractall(tmp_path)
+    facts = json.loads((tmp_path / "facts.json").read_text())
+    # Without packing and with the default split size, every pack and range is one that the old release wrote.
+    config = stored.CLASSES + "[packing]\nenabled = false\n"
+    sites = {name: Cluster(count, more_config=config) for name, count in stored.NODES.items()}
+    with contextlib.closing(sites["east"]) as east, contextlib.closing(sites["west"]) as west:
+        for name, cluster in sites.items():
+            cluster.secret, cluster.key = facts["secrets"][name], tuple(facts["key"])
+            for node in cluster.nodes:
+                shutil.move(tmp_path / name / node.data_dir.relative_to(cluster.folder), node.data_dir)
+                node.write_config()
+            cluster.restart()
+            for node in cluster.nodes:
+                node.wait("cluster")
+        yield east, west, facts
+        # Pytest shows this output only if the test has failed.
+        print(east.tails(), west.tails(), sep="\n\n")
+
+
+def test_the_fixture_opens_completely_and_survives_the_loss_of_a_node(unpacked: Unpacked) -> None:
+    east, _, facts = unpacked
+    first, second, third = east.nodes
+
+    stored.check(first, facts)
+    assert stored.ranges(first) == facts["ranges"]
+    assert stored.pack_offsets(first) == facts["pack_offsets"]
+    second.s3().complete_multipart_upload(**facts["names"]["open"])
+
+    second.kill()
+    former.must_have_parts(third.s3(), "open")
+    stored.check_objects(third)
+
+
+def test_the_fixture_delivers_its_pending_changes_and_its_sites_still_replicate(
+    unpacked: Unpacked, new_webhook: Callable[[], Webhook]
+) -> None:
+    east, west, facts = unpacked
+    first, remote = east.nodes[0], west.nodes[0]
+    for node, bucket in ((remote, "from-east"), (first, "from-west")):
+        assert list(contents(node.s3(), bucket)) == ["replicated"]
+
+    for name, cluster in (("west", west), ("east", east)):
+        stored.set_endpoints(first, name, [node.endpoint for node in cluster.nodes], [first, remote])
+
+    stored.deliver_pending_events(first, new_webhook())
+    stored.check_copies(first, remote, "pending", facts["pending_versions"])
+    stored.check_copies(first, remote, "new", stored.write_at_homes(first, remote, "new"))
+    stored.check_identities(remote, facts)
+
+
+@pytest.mark.upgrade("0e08512")
+def test_the_nodes_of_two_sites_are_upgraded_one_at_a_time_under_load(
+    new_cluster: Callable[..., Cluster], new_webhook: Callable[[], Webhook]
+) -> None:
+    config = stored.CLASSES + stored.EAGER
+    east, west = (new_cluster(count, more_config=config, binary=OLD_BINARY) for count in stored.NODES.values())
+    facts = stored.fill(east, west)
+    (first, second, last), (remote,) = east.nodes, west.nodes
+    # The writes to this bucket must reach both a webhook and the other site.
+    webhook = new_webhook()
+    followed = subscribe(first, webhook.url)
+    first.cli("bucket", "set", followed, "--copies", "west", "--stale-reads", "true")
+    eventually(lambda: copy_states(remote, followed) == ["ready"], "the copy is ready")
+    first.s3().create_bucket(Bucket="raced")
+    race, loads, acknowledged = Race([first.s3()], "raced"), [], {}
+
+    # In this order, each release at one site exchanges changes with the other release at the other site.
+    for step, node in enumerate((first, remote, second, last)):
+        clients = [other.s3() for other in east.nodes if other is not node]
+        name = f"step-{step}"
+        clients[0].create_bucket(Bucket=name)
+        writers = Writers(clients, followed, pause=0.2)
+        with Load(clients, name, threads=3) as load, race.through(clients), writers:
+            wait_for_requests(load, 30)
+            upgrade(node)
+            wait_for_requests(load, 60)
+            writers.await_more(5)
+        assert writers.failures == []
+        loads.append(load)
+        acknowledged |= writers.etags()
+        for reader in (first, last):
+            stored.check(reader, facts)
+            key = f"{name}-{reader.number}"
+            stored.check_copies(reader, remote, key, stored.write_at_homes(reader, remote, key))
+        stored.check_identities(remote, facts)
+
+    stored.deliver_pending_events(first, new_webhook())
+    eventually(lambda: {it["key"] for it in webhook.objects()} == set(acknowledged), "every write has its event")
+    eventually(lambda: contents(remote.s3(), followed) == acknowledged, "every write has reached the other site")
+    race.must_be_right(first.s3())
+    for load in loads:
+        assert load.wrong == []
+        assert load.audit([first.s3()]) == []
+    failures = [failure for load in loads for failure in load.failures]
+    must_be_rare(failures + race.failures, sum(load.done for load in loads))
+    until(lambda: first.cli("status", check=False).returncode == 0, 180, lambda: first.cli("status").stdout)
