@@ -41,7 +41,8 @@ def sign(method, path, headers, body, key):
     headers.setdefault("x-amz-content-sha256", hashlib.sha256(body).hexdigest())
     headers.setdefault("x-amz-date", now)
     path, _, query = path.partition("?")
-    pairs = sorted(pair if "=" in pair else pair + "=" for pair in query.split("&") if pair)
+    pairs = [pair if "=" in pair else pair + "=" for pair in query.split("&") if pair]
+    pairs.sort(key=lambda pair: pair.split("=", 1))
     signed = sorted(name for name in headers if name == "host" or name.startswith("x-amz-"))
     lines = [method.encode(), path.encode(), "&".join(pairs).encode()]
     for name in signed:
