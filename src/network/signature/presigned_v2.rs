@@ -25,7 +25,7 @@ use super::request_parts::RequestParts;
 /// The query parameters that Version 2 signs, in sorted order. The list has every parameter that
 /// selects an operation or its target. Some clients sign fewer parameters. A URL from such a client
 /// is rejected if it leaves a listed parameter unsigned.
-pub const SIGNED_PARAMETERS: [&str; 54] = [
+pub const SIGNED_PARAMETERS: [&str; 55] = [
     "abac",
     "accelerate",
     "acl",
@@ -34,6 +34,7 @@ pub const SIGNED_PARAMETERS: [&str; 54] = [
     "append",
     "attributes",
     "cors",
+    "default-storage-class",
     "defaultObjectAcl",
     "delete",
     "encryption",
