@@ -10,7 +10,7 @@ from botocore.exceptions import ClientError
 from iam_accounts import FULL_ACCESS, Account, allow, client, deny, policy, session_key, trust
 from refusals import refused
 
-TABLE = pathlib.Path(__file__).parents[2] / "src/iam/table.rs"
+TABLE = pathlib.Path(__file__).parents[2] / "src/access/iam_api/table.rs"
 DOCUMENT = policy(allow("s3:GetObject"))
 # The account number replaces this placeholder.
 ACCOUNT = "arn:aws:iam::NUMBER:"

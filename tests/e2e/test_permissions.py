@@ -7,7 +7,7 @@ import pytest
 
 from refusals import presigned, send, sign
 
-SOURCE = pathlib.Path(__file__).parents[2] / "src" / "s3" / "operation.rs"
+SOURCE = pathlib.Path(__file__).parents[2] / "src" / "api" / "s3" / "operation.rs"
 UPLOAD = "uploadId=00112233445566778899aabbccddeeff"
 
 # How each operation is asked for; {b} is a bucket with the object k in it.
@@ -26,6 +26,8 @@ REQUESTS = {
     "GetBucketLifecycleConfiguration": ("GET", "/{b}?lifecycle"),
     "PutBucketLifecycleConfiguration": ("PUT", "/{b}?lifecycle"),
     "DeleteBucketLifecycle": ("DELETE", "/{b}?lifecycle"),
+    "GetBucketDefaultStorageClass": ("GET", "/{b}?default-storage-class"),
+    "PutBucketDefaultStorageClass": ("PUT", "/{b}?default-storage-class"),
     "GetBucketAcl": ("GET", "/{b}?acl"),
     "PutBucketAcl": ("PUT", "/{b}?acl"),
     "GetBucketCors": ("GET", "/{b}?cors"),
@@ -66,6 +68,7 @@ REQUESTS = {
     "HeadObject": ("HEAD", "/{b}/k"),
     "DeleteObject": ("DELETE", "/{b}/k"),
     "GetObjectAttributes": ("GET", "/{b}/k?attributes", {"x-amz-object-attributes": "ETag"}),
+    "ListObjectAnnotations": ("GET", "/{b}/k?annotation"),
     "GetObjectAcl": ("GET", "/{b}/k?acl"),
     "PutObjectAcl": ("PUT", "/{b}/k?acl", {"x-amz-acl": "public-read"}),
     "GetObjectTagging": ("GET", "/{b}/k?tagging"),
