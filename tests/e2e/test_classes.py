@@ -143,6 +143,7 @@ def test_a_class_that_the_cluster_cannot_carry_is_refused_with_what_it_needs(con
     assert node.cli("bucket", "set", "wide", "--class", "GLACIER", check=False).returncode != 0
 
 
+@pytest.mark.lengthy
 def test_what_nodes_say_differently_counts_as_not_said(configured):
     first, *_ = configured.nodes
     configured.more_config = '[classes]\nGLACIER = "copies"\n'

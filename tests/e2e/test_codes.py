@@ -75,6 +75,7 @@ def six(new_cluster):
     return cluster
 
 
+@pytest.mark.lengthy
 def test_any_two_nodes_may_be_lost_and_more_may_be_away(six):
     nodes = six.nodes
     assert [extent["code"] for extent in kept(nodes[0], "small")] == [None]
@@ -140,6 +141,7 @@ def test_fourteen_nodes_bear_the_loss_of_four(new_cluster):
     must_be_whole(nodes[1].s3(), sizes)
 
 
+@pytest.mark.lengthy
 def test_nodes_that_are_replaced_leave_their_fragments_to_others(six):
     first, second, third = six.nodes[:3]
     third.kill()
@@ -203,6 +205,7 @@ def live_bytes(node):
     return sum(float(line.split()[-1]) for line in lines if 'kind="segments_live"' in line)
 
 
+@pytest.mark.lengthy
 def test_what_is_deleted_leaves_no_fragment_behind(six):
     client = six.nodes[0].s3()
     for name in SIZES:

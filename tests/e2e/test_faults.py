@@ -19,6 +19,7 @@ from load import Load
 NOTICED_SECONDS = 4
 
 
+@pytest.mark.lengthy
 def test_a_killed_node_fails_no_request_for_long_and_loses_nothing(new_cluster):
     cluster = new_cluster(3)
     survivors = [node.s3(read_timeout=20) for node in cluster.nodes[:2]]
@@ -228,6 +229,7 @@ def test_flipped_bytes_on_one_disk_are_found_and_never_served(new_cluster):
     assert node.alive()
 
 
+@pytest.mark.lengthy
 def test_a_segment_that_lost_its_end_is_no_loss(new_cluster):
     cluster = new_cluster(3)
     bodies = fill(cluster)
@@ -246,6 +248,7 @@ def test_a_segment_that_lost_its_end_is_no_loss(new_cluster):
     assert node.alive()
 
 
+@pytest.mark.lengthy
 def test_a_segment_that_was_removed_is_no_loss(new_cluster):
     cluster = new_cluster(3)
     bodies = fill(cluster)
@@ -296,7 +299,9 @@ def put_until_refused(client, bucket, size, limit=200):
     return bodies, None
 
 
-@pytest.mark.parametrize("size", [16 * KIB, 512 * KIB, 3 * MIB], ids=["inline", "attached", "extent"])
+@pytest.mark.parametrize(
+    "size", [pytest.param(16 * KIB, marks=pytest.mark.lengthy), 512 * KIB, 3 * MIB], ids=["inline", "attached", "extent"]
+)
 def test_a_full_disk_refuses_writes_clearly_and_goes_on_reading(new_cluster, small_disk, size):
     ballast = small_disk / "ballast"
     cluster = new_cluster(1, data_dirs={1: small_disk / "data"})
@@ -330,6 +335,7 @@ def test_a_full_disk_refuses_writes_clearly_and_goes_on_reading(new_cluster, sma
     assert len(client.get_object(Bucket="full", Key="after")["Body"].read()) == size
 
 
+@pytest.mark.lengthy
 def test_what_is_deleted_on_a_small_disk_gives_its_room_back(new_cluster, small_disk):
     quick = (
         '[store]\nread_grace = "10s"\n\n[repair]\ninterval = "5s"\npurge_lag = "20s"\n\n'
@@ -355,6 +361,7 @@ def test_what_is_deleted_on_a_small_disk_gives_its_room_back(new_cluster, small_
         assert client.get_object(Bucket="full", Key=key)["Body"].read() == body, key
 
 
+@pytest.mark.lengthy
 def test_a_crowd_of_connections_leaves_the_tables_the_files_that_they_need(new_cluster):
     # Small, so that the tables begin files all the time.
     cluster = new_cluster(1, more_config='[store]\nwrite_buffers = "4MiB"\n')
@@ -382,6 +389,7 @@ def test_a_crowd_of_connections_leaves_the_tables_the_files_that_they_need(new_c
     )
 
 
+@pytest.mark.lengthy
 def test_one_full_disk_of_three_stops_no_client(new_cluster, small_disk):
     cluster = new_cluster(3, data_dirs={3: small_disk / "data"})
     (small_disk / "ballast").write_bytes(b"\1" * (free_on(small_disk) - 20 * MIB))

@@ -13,7 +13,7 @@ from content import MIB, data
 from programs import read_tree, run, stored
 
 MC = pathlib.Path(os.environ.get("E2E_SDKS", "/nowhere")) / "minio-client" / "bin" / "mc"
-pytestmark = pytest.mark.needs("mc")
+pytestmark = [pytest.mark.lengthy, pytest.mark.needs("mc")]
 
 
 class Client:

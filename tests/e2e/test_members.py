@@ -4,6 +4,7 @@ import json
 import threading
 import time
 
+import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
 from cluster import until
@@ -92,6 +93,7 @@ def members(node):
     return sorted(member["name"] for member in layout["members"])
 
 
+@pytest.mark.alone
 def test_one_node_grows_to_three_and_its_founder_leaves(new_cluster):
     cluster = new_cluster(1)
     founder = cluster.nodes[0]
@@ -120,6 +122,7 @@ def test_one_node_grows_to_three_and_its_founder_leaves(new_cluster):
     race.must_be_right(fourth.s3())
 
 
+@pytest.mark.alone
 def test_a_killed_node_is_replaced_under_load(new_cluster):
     cluster = new_cluster(3)
     first, second, third = cluster.nodes
