@@ -2,7 +2,8 @@
 //!
 //! The lists are explicit, so that an item that one internal crate exposes to another does not
 //! become a promise. Do not add to them for the simulation or the tests, which import the internal
-//! crates. A type that is added for users must be `#[non_exhaustive]`.
+//! crates. A type that is added for users must be `#[non_exhaustive]`. A method that is public
+//! only for another internal crate is `#[doc(hidden)]`.
 
 /// Exports of [`quorate_base::codec`].
 pub mod codec {

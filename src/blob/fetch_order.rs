@@ -51,6 +51,7 @@ impl RepairOrder {
         Self { degraded: layout.all_partitions().filter_map(rank).collect() }
     }
 
+    /// Returns the rank of `partition` in the order of repairs.
     pub fn urgency(&self, partition: Partition) -> Urgency {
         self.degraded.get(&partition).copied().unwrap_or_default()
     }

@@ -208,6 +208,7 @@ impl Blobs {
     ///
     /// # Errors
     /// Returns an error if the write does not reach a quorum.
+    #[doc(hidden)]
     pub async fn free(
         &self,
         row: &RowKey,
@@ -219,6 +220,7 @@ impl Blobs {
 
     /// Frees, in the background, extents that were written with the parameters `params` and were
     /// never referenced.
+    #[doc(hidden)]
     pub fn discard(&self, extents: Vec<ExtentRef>, params: &BlobWriteParams) {
         discard_extents(&self.inner.context, extents, params);
     }

@@ -249,6 +249,7 @@ impl Catalog {
 
     /// Returns a bucket's usage from counts that may be a few seconds old, and whether every shard
     /// was counted.
+    #[doc(hidden)]
     pub async fn recent_usage_of(&self, bucket: &Arc<BucketRecord>) -> (Usage, bool) {
         let responses = self.query_usage(std::slice::from_ref(bucket), COUNT_AGE_MAX).await;
         let is_complete = responses.iter().all(|(_, counted)| counted.is_some());

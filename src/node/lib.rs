@@ -36,7 +36,6 @@ mod preflight;
 mod provisioning;
 mod quorum;
 mod rebuild;
-mod reencoding;
 mod rejoin;
 mod reserve;
 mod rpc_dispatcher;

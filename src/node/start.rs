@@ -38,7 +38,6 @@ use quorate_sync::events::WatchHub;
 use quorate_topology::{LayoutRow, Topology};
 
 use super::peers::GossipPeerView;
-use super::reencoding::CatalogReencoder;
 use super::rpc_dispatcher::RpcDispatcher;
 use super::sizes;
 
@@ -321,7 +320,7 @@ impl Node {
         let membership = Membership::new(for_membership, identity, holder, membership_state);
         registry.rely_on(&repair);
         let topology = Topology::new(&registry, &blobs, &repair, &hints, &membership);
-        topology.rely_on_reencoder(Arc::new(CatalogReencoder(catalog.clone())));
+        topology.rely_on_reencoder(Arc::new(catalog.clone()));
         let node = Arc::new(Self {
             object_monitor: ObjectMonitor::new(catalog.clone(), Arc::clone(membership.gossip())),
             watch_hub: WatchHub::new(coordinator.clone()),

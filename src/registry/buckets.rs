@@ -234,6 +234,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::NoSuchBucket`] if the bucket was deleted, and
     /// [`RegistryError::BucketChanging`] if the change does not reach this node in time.
+    #[doc(hidden)]
     pub async fn refresh_bucket(
         &self,
         bucket: &BucketRecord,

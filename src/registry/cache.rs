@@ -88,6 +88,7 @@ impl RegistryCache {
     }
 
     /// Creates an empty view.
+    #[doc(hidden)]
     pub fn new(secrets: SecretBox) -> Arc<Self> {
         let (tables, identities, documents, sites) = <_>::default();
         Arc::new(Self { tables, secrets, identities, documents, sites })
@@ -249,6 +250,7 @@ impl RegistryCache {
     }
 
     /// Returns the bucket with this ID, unless it was deleted.
+    #[doc(hidden)]
     pub fn bucket_by_id(&self, id: BucketId) -> Option<Arc<BucketRecord>> {
         let tables = self.tables.read();
         let name = tables.names.get(&id)?;

@@ -281,6 +281,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::Unavailable`] if the peer does not respond.
+    #[doc(hidden)]
     pub async fn fetch_keys_from(&self, peer: NodeId) -> Result<(), RegistryError> {
         if peer != self.coordinator.context().node {
             self.exchange_all(peer).await?;

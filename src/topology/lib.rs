@@ -53,11 +53,11 @@ pub use doubling::DOUBLING_COMMAND;
 pub use healing::{HealingMember, HealingReport, HealingSettings, MAINTENANCE_MAX};
 pub use plan::{DangerPolicy, StageRequest, StagedChange};
 pub use proposal::TopologyError;
+pub use quorate_base::reconfiguration::Reencoder;
 pub use range_planner::{
     RANGE_PLAN_DESCRIPTION, WIDENING_RANGES_MAX, is_range_plan, metadata_replicas_wanted,
 };
 pub use record::LayoutRow;
-pub use reencoding::Reencoder;
 pub use report::{
     CommitInfo, LayoutInfo, MemberInfo, MemberPlan, NodeTransfer, PlanProgress, PlanReport,
     StagedInfo, TransferProgress, Transfers, is_removed,

@@ -10,20 +10,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use quorate_base::reconfiguration::Reencoder;
 use quorate_base::ring::Layout;
 use quorate_base::types::{Code, NodeId, ReencodingProgress};
 use quorate_cluster::membership::facts;
 
 use super::service::{MemberProgress, Topology};
-
-/// The planner's interface to the job that re-encodes stored objects.
-pub trait Reencoder: Send + Sync {
-    /// Returns this node's re-encoding progress for `layout`.
-    fn progress(&self, layout: &Layout) -> ReencodingProgress;
-
-    /// Describes how a change from `layout` to `target` affects erasure-coded objects.
-    fn notes(&self, layout: &Layout, target: &Layout) -> Vec<String>;
-}
 
 impl Topology {
     /// Makes plans wait for `reencoder`. Only the first call has an effect.

@@ -12,6 +12,7 @@ use tokio::sync::{Notify, RwLock};
 
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{Worker, deadline_in, log};
+use quorate_base::reconfiguration::Reencoder;
 use quorate_base::reconfiguration::{MoveProgress, ReplicaAssignments};
 use quorate_base::ring::{Epoch, Layout, LayoutVersion, Partition, Reassignment};
 use quorate_base::types::NodeId;
@@ -23,7 +24,6 @@ use quorate_registry::Registry;
 
 use super::handoff::{CompletedSweep, HandoffState};
 use super::healing::{Healer, VoterView};
-use super::reencoding::Reencoder;
 use super::report::TransferProgress;
 use super::splitter::SplitSize;
 use super::uncounted::UncountedReplicas;

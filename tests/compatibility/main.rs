@@ -1,4 +1,6 @@
 //! The compatibility promises: exported Rust items and stored formats of earlier releases.
 
+#[rustfmt::skip]
+mod api_0e08512;
 mod exported_paths;
 mod formats;

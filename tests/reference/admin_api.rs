@@ -142,7 +142,7 @@ fn monitoring_paths() -> Value {
 }
 
 fn document() -> Document {
-    let mut schemas = Schemas::new();
+    let mut schemas = Schemas::load();
     let mut paths = monitoring_paths();
     let mut tags = Vec::new();
     for operation in endpoints::ALL {

@@ -495,7 +495,7 @@ fn security_schemes() -> Value {
 }
 
 fn document() -> Document {
-    let mut schemas = Schemas::new();
+    let mut schemas = Schemas::load();
     let mut paths = json!({});
     let mut parameters = path_and_header_parameters();
     for (method, path, operation) in ROUTES {

@@ -2,7 +2,7 @@
 //!
 //! Each generator is a unit test whose name ends in `is_up_to_date`. A generator that needs private
 //! items is included by the module that it documents, so it is not declared here.
-#![expect(clippy::unwrap_used, reason = "a generator fails by panicking")]
+#![expect(clippy::unwrap_used, clippy::expect_used, reason = "a generator fails by panicking")]
 
 pub mod markdown;
 #[cfg(test)]

@@ -20,6 +20,7 @@ use quorate_registry::{BucketName, KeyName};
 
 /// An OpenAPI 3.1 document. A struct, unlike a JSON map, keeps the sections in the usual order.
 #[derive(Serialize)]
+#[expect(missing_docs, reason = "the OpenAPI specification defines each field")]
 pub struct Document {
     pub openapi: &'static str,
     pub info: Value,
@@ -81,7 +82,7 @@ pub struct Schemas {
 
 impl Schemas {
     /// Parses the source and returns an empty collection.
-    pub fn new() -> Self {
+    pub fn load() -> Self {
         Self { source: Source::load(), components: Map::new() }
     }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::model::{self, Load, ModelConfig, Rng};
 use super::mutation;
-use super::script::history;
+use crate::script::history;
 
 const SKEW: Duration = Duration::from_millis(10);
 const MARK: &str = "nemesis final-reads {\"phase\":\"begin\"}\n";

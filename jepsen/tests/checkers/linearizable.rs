@@ -8,7 +8,7 @@ use quorate_jepsen::history::Entry;
 use super::brute_force::is_linearizable;
 use super::model::{self, Load, ModelConfig, Rng};
 use super::mutation;
-use super::script::history;
+use crate::script::history;
 
 fn finding(text: &str) -> Finding {
     check(&history(text)).unwrap().finding

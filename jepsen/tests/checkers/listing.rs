@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::model::{self, Load, ModelConfig, Rng};
 use super::mutation::{self, Mutation};
-use super::script::history;
+use crate::script::history;
 
 fn finding(text: &str) -> Finding {
     check(&history(text), StalePolicy::Violation).unwrap().finding

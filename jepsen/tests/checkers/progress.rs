@@ -3,7 +3,7 @@ use std::time::Duration;
 use quorate_jepsen::checker::Finding;
 use quorate_jepsen::checker::progress::{check, faults};
 
-use super::script::history;
+use crate::script::history;
 
 const CUT: &str = "1 read k node=1\n1 ok null\n2 read k node=2\n2 ok null\n\
                    nemesis cut {\"phase\":\"begin\"}\n1 read k node=1\n1 info error=late\n\

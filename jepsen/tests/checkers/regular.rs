@@ -3,7 +3,7 @@ use quorate_jepsen::checker::regular::{StalePolicy, check};
 
 use super::model::{self, Load, ModelConfig};
 use super::mutation;
-use super::script::history;
+use crate::script::history;
 
 fn finding(text: &str) -> Finding {
     check(&history(text), StalePolicy::Violation).unwrap().finding

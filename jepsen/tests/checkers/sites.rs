@@ -3,7 +3,7 @@ use std::time::Duration;
 use quorate_jepsen::checker::sites::{check, check_agreement};
 use quorate_jepsen::checker::{Finding, Verdict};
 
-use super::script::history;
+use crate::script::history;
 
 const SITES: [&[usize]; 2] = [&[1, 2], &[3]];
 const SKEW: Duration = Duration::from_millis(10);

@@ -3,7 +3,7 @@ use quorate_jepsen::checker::{Finding, content};
 use quorate_jepsen::history::parse;
 
 use super::model::{self, Load, ModelConfig};
-use super::script::history;
+use crate::script::history;
 
 #[test]
 fn valid_histories_pass_all_checkers() {

@@ -1,7 +1,7 @@
 use quorate_jepsen::checker::Finding;
 use quorate_jepsen::checker::versions::check;
 
-use super::script::history;
+use crate::script::history;
 
 const TWO: &str = "1 write k 1\n1 ok version=a\n1 write k 2\n1 ok version=b\n";
 

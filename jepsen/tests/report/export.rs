@@ -1,6 +1,6 @@
 use quorate_jepsen::export::{edn::edn, porcupine::logs};
 
-use super::script::history;
+use crate::script::history;
 
 #[test]
 fn edn_matches_jepsen_operation_maps() {

@@ -3,7 +3,7 @@ use std::fs;
 use clap::Parser;
 use quorate_jepsen::inspect::InspectCommand;
 
-use super::script::history;
+use crate::script::history;
 
 #[derive(Parser)]
 struct CommandLine {

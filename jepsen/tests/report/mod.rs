@@ -37,7 +37,7 @@ fn partition_history() -> Vec<Entry> {
         5 read k node=1
         +199 5 ok 1
     "#;
-    script::history(text)
+    crate::script::history(text)
 }
 
 /// Returns the duration of the report's time axis in seconds.

@@ -4,7 +4,8 @@ use quorate_jepsen::report::page::page;
 use quorate_jepsen::report::{chart, series};
 use serde_json::json;
 
-use super::{partition_history, report, script};
+use super::{partition_history, report};
+use crate::script;
 
 /// Returns the values of an attribute in all tags that start with `element`.
 fn attributes<'a>(markup: &'a str, element: &str, attribute: &str) -> Vec<&'a str> {

@@ -1,7 +1,8 @@
 use quorate_jepsen::history::Entry;
 use quorate_jepsen::report::text::{LINES_MAX, text};
 
-use super::{partition_history, report, script};
+use super::{partition_history, report};
+use crate::script;
 
 #[test]
 fn text_report_matches_the_snapshot() {

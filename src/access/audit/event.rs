@@ -1,5 +1,7 @@
 //! The audit event and its JSON form. The field names are public, so they must not change.
 
+#![expect(missing_docs, reason = "`docs/operations/audit-log.md` defines each field")]
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -39,11 +39,13 @@ pub trait Observer: Send + Sync + 'static {
 pub struct RecorderConfig {
     /// The name of this node.
     pub node: Arc<str>,
+    /// The source of arrival times and durations.
     pub clock: Arc<dyn Clock>,
     /// The proxies that are trusted to report the client's address.
     pub proxies: Proxies,
     /// The destinations of the audit log. The log is off if there are none.
     pub destinations: Vec<Arc<Destination>>,
+    /// The component that sees events besides the destinations.
     pub observer: Arc<dyn Observer>,
 }
 

@@ -105,16 +105,19 @@ impl Console {
     }
 
     /// Enables the pages for key-value entries, which call `kv`.
+    #[doc(hidden)]
     pub fn with_kv(self, kv: Api) -> Self {
         Self(self.0.layer(Extension(KvApi(kv))))
     }
 
     /// Records each S3 request for an archive as a separate audit event.
+    #[doc(hidden)]
     pub fn with_recorder(self, recorder: Recorder) -> Self {
         Self(self.0.layer(Extension(recorder)))
     }
 
     /// Enables single sign-on, if `federation` has a client for the console.
+    #[doc(hidden)]
     pub fn with_federation(self, federation: Arc<Federation>) -> Self {
         Self(self.0.layer(Extension(federation)))
     }

@@ -133,6 +133,7 @@ impl KvFrontend {
     /// Returns this frontend with the rate limiter of another API, so that a limit covers the sum
     /// of both APIs.
     #[must_use]
+    #[doc(hidden)]
     pub fn with_rate_limiter(self, limiter: RateLimiter) -> Self {
         Self { limiter, ..self }
     }

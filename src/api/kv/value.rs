@@ -301,7 +301,7 @@ mod tests {
                 crc: Crc32c::of(text.as_bytes()),
                 value: Bytes::from_static(text.as_bytes()),
             };
-            KvItem { read, data: None, content_type: None, expires: None }
+            KvItem::opaque(read)
         })
     }
 

@@ -118,6 +118,7 @@ impl S3Frontend {
     }
 
     /// Returns this frontend with the notifier that sends the events of its reads.
+    #[doc(hidden)]
     pub fn with_notifier(self, notifier: Option<quorate_sync::events::Notifier>) -> Self {
         drop(notifier.map(|notifier| self.shared.notifier.set(notifier)));
         self
@@ -126,12 +127,14 @@ impl S3Frontend {
     /// Returns this frontend with the unknown headers that it ignores instead of rejecting them.
     /// Only the first call has an effect.
     #[must_use]
+    #[doc(hidden)]
     pub fn with_ignored_headers(self, names: Vec<IgnoredHeader>) -> Self {
         self.shared.ignored_headers.get_or_init(|| names);
         self
     }
 
     /// Returns the rate limiter, so that the node's other APIs can share it.
+    #[doc(hidden)]
     pub fn rate_limiter(&self) -> RateLimiter {
         self.shared.limiter.clone()
     }

@@ -66,6 +66,7 @@
 
 mod assignments;
 mod range_steps;
+mod reencoder;
 mod replica_state;
 mod rules;
 mod splits;
@@ -75,6 +76,7 @@ mod vote;
 pub use assignments::{
     ProposedReplica, ReassignmentError, ReplicaAssignment, ReplicaAssignments, ReplicaProgress,
 };
+pub use reencoder::Reencoder;
 pub use replica_state::{ReplicaState, ReplicaStatus};
 pub use rules::{
     PurgeAgreement, has_merged_enough, may_drop_replica, may_purge_tombstones, replica_counts,

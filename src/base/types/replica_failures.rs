@@ -63,6 +63,7 @@ impl ReplicaFailures {
         }
     }
 
+    /// Returns whether no replica has failed.
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -235,6 +235,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
+    #[doc(hidden)]
     pub async fn scan_digests(
         &self,
         bucket: &BucketRecord,
@@ -276,6 +277,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
+    #[doc(hidden)]
     pub async fn version_statuses(
         &self,
         bucket: &BucketRecord,
@@ -336,10 +338,7 @@ impl ReplicaReceiver<'_> {
     ///
     /// # Errors
     /// Returns an error if the scope is not allowed or too few replicas respond.
-    pub async fn serve_digests(
-        &self,
-        query: &DigestQuery,
-    ) -> Result<DigestPage, ReplicaError> {
+    pub async fn serve_digests(&self, query: &DigestQuery) -> Result<DigestPage, ReplicaError> {
         self.check_scope(&query.scope)?;
         Ok(self.catalog.scan_digests(self.bucket, query).await?)
     }

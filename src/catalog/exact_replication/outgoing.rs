@@ -94,6 +94,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond or the object's key cannot be unwrapped.
+    #[doc(hidden)]
     pub async fn read_replica(
         &self,
         request: DeliveryRequest<'_>,

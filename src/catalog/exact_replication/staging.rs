@@ -164,11 +164,7 @@ impl ReplicaReceiver<'_> {
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
-    pub async fn discard_staged(
-        &self,
-        key: &Key,
-        upload: UploadId,
-    ) -> Result<(), ReplicaError> {
+    pub async fn discard_staged(&self, key: &Key, upload: UploadId) -> Result<(), ReplicaError> {
         self.check_staging(key, upload)?;
         match Box::pin(self.catalog.uploads().abort(self.bucket, key, upload)).await {
             Ok(_) | Err(CatalogError::NoSuchUpload) => Ok(()),

@@ -53,7 +53,8 @@ impl ShardCursor {
     }
 
     /// Returns the position in the shard that follows `segment`, which contains this position.
-    pub(crate) fn after(&self, bucket: &BucketRecord, segment: &ShardSegment) -> Option<Self> {
+    #[doc(hidden)]
+    pub fn after(&self, bucket: &BucketRecord, segment: &ShardSegment) -> Option<Self> {
         let next_segment = segment.end.clone().map(|from| Self { from, ..self.clone() });
         next_segment.or_else(|| self.next_table(bucket))
     }
@@ -219,6 +220,7 @@ impl Catalog {
     }
 
     /// Works like [`Catalog::inspect_shard`] for one segment of an index shard.
+    #[doc(hidden)]
     pub async fn inspect_segment(
         &self,
         bucket: &BucketRecord,

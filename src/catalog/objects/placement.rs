@@ -60,6 +60,7 @@ impl Catalog {
     }
 
     /// Works like [`Catalog::kept_body`], and also returns the offset of a packed body in its pack.
+    #[doc(hidden)]
     pub async fn body_placement(
         &self,
         bucket: &BucketRecord,

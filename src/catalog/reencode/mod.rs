@@ -40,6 +40,7 @@
 //!   it.
 
 mod manifests;
+mod membership;
 mod packs;
 mod progress;
 mod rewrite;

@@ -19,6 +19,7 @@ pub struct KvStore<'a> {
 
 impl KvStore<'_> {
     /// Returns the time with which this node compares expiry times.
+    #[doc(hidden)]
     pub fn now(self) -> UnixMillis {
         self.coordinator.context().time_of_day()
     }

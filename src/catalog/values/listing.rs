@@ -36,7 +36,9 @@ pub struct KvListing {
     pub scan: KvScan,
     /// The upper bound, exclusive.
     pub end: Option<Bytes>,
+    /// Whether keys are listed in descending order.
     pub is_reversed: bool,
+    /// Whether the entries include their values.
     pub has_values: bool,
 }
 
@@ -52,10 +54,12 @@ pub enum KvListed {
 /// One page of a listing.
 #[derive(Clone, Debug)]
 pub struct KvListedPage {
+    /// The entries, in the order of the scan.
     pub entries: Vec<KvListed>,
     /// The bound for the next page, or `None` on the last page. It replaces the upper bound of a
     /// reversed listing, and the lower bound of any other listing.
     pub next: Option<Bytes>,
+    /// The consistency level at which the page was read.
     pub served: ServiceLevel,
 }
 
@@ -82,6 +86,7 @@ impl KvStore<'_> {
     ///
     /// # Errors
     /// Returns [`CatalogError::Unavailable`] if an index shard has no quorum.
+    #[doc(hidden)]
     pub async fn list(
         self,
         bucket: &BucketRecord,
@@ -241,6 +246,7 @@ impl KvStore<'_> {
     /// # Errors
     /// Returns the registry's error. If the bucket has keys, the error comes with a message that
     /// explains how to delete them, because S3 tools do not show them.
+    #[doc(hidden)]
     pub async fn delete_bucket(
         self,
         bucket: &BucketRecord,

@@ -60,6 +60,15 @@ pub struct KvItem {
     pub expires: Option<UnixMillis>,
 }
 
+impl KvItem {
+    /// Returns an opaque value without a content type or an expiry time.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn opaque(read: KvValueRead) -> Self {
+        Self { read, data: None, content_type: None, expires: None }
+    }
+}
+
 /// The state of a key after a read or a write.
 #[derive(Clone, Debug)]
 #[non_exhaustive]

@@ -119,6 +119,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Returns an error if the cluster has no layout yet.
+    #[doc(hidden)]
     pub fn time_for_locks(&self) -> Result<UnixMillis, CatalogError> {
         let context = self.coordinator.context();
         let is_alone = self.coordinator.layout()?.members().len() < 2;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::signature::ChunkVerifier;
+use super::signing_key::ChunkVerifier;
 
 /// The framing of a request body and the way in which its integrity is verified.
 pub enum Payload {

@@ -12,7 +12,7 @@ use super::credential_scope::signed_region;
 use super::dates;
 use super::error::AuthError;
 use super::request_parts::RequestParts;
-use super::signature::{ChunkVerifier, SigningKey};
+use super::signing_key::{ChunkVerifier, SigningKey};
 use super::verify::Authenticator;
 
 const SECRET: &str = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY";

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 
 use super::authenticated::SigningCredential;
-use super::signature::SigningKey;
+use super::signing_key::SigningKey;
 
 /// Maximum number of cached keys. The cache is cleared when it is full.
 const KEYS_MAX: usize = 1024;

@@ -21,9 +21,9 @@ pub mod percent;
 mod presigned_v2;
 mod request_parts;
 mod service;
-mod signature;
 mod signed_policy;
 mod signer;
+mod signing_key;
 mod unsigned;
 mod verify;
 
@@ -34,9 +34,9 @@ pub use host::{bucket_domain_splits, bucket_of_host, is_root_domain, normalize_h
 pub use lookup::{KeyLookup, session_token};
 pub use presigned_v2::SIGNED_PARAMETERS;
 pub use request_parts::{Query, RequestParts};
-pub use signature::ChunkVerifier;
-pub use signature::SigningKey;
 pub use signer::{Credentials, Signer};
+pub use signing_key::ChunkVerifier;
+pub use signing_key::SigningKey;
 pub use unsigned::unsigned_payload;
 pub use verify::Authenticator;
 

@@ -13,7 +13,7 @@ use super::key_cache::KeyCache;
 use super::lookup::{KeyLookup, session_token};
 use super::presigned_v2;
 use super::request_parts::RequestParts;
-use super::signature::{ChunkVerifier, SigningKey};
+use super::signing_key::{ChunkVerifier, SigningKey};
 
 /// Maximum difference between the client's clock and the server's clock.
 pub(super) const SKEW_SECONDS_MAX: i64 = 15 * 60;

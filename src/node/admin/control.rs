@@ -557,16 +557,14 @@ impl ClusterControl for AdminBackend {
             }
         };
         let created = self.node.registry().create_credential(&request.name, given).await;
-        created
-            .map(|credential| with_secret(&credential))
-            .map_err(|error| self.registry_error(error))
+        let credential = created.map_err(|error| self.registry_error(error))?;
+        Ok(with_secret(&credential))
     }
 
     async fn rotate_key(&self, access_key_id: &str) -> Result<KeyCreated, AdminError> {
         let rotated = self.node.registry().rotate_secret(&*self.credential(access_key_id)?).await;
-        rotated
-            .map(|credential| with_secret(&credential))
-            .map_err(|error| self.registry_error(error))
+        let credential = rotated.map_err(|error| self.registry_error(error))?;
+        Ok(with_secret(&credential))
     }
 
     async fn keys(&self) -> Result<Vec<KeyInfo>, AdminError> {
@@ -595,10 +593,7 @@ impl ClusterControl for AdminBackend {
     }
 
     async fn delete_key(&self, access_key_id: &str) -> Result<(), AdminError> {
-        self.node
-            .registry()
-            .delete_credential(access_key_id)
-            .await
-            .map_err(|error| self.registry_error(error))
+        let deleted = self.node.registry().delete_credential(access_key_id).await;
+        deleted.map_err(|error| self.registry_error(error))
     }
 }

@@ -110,6 +110,7 @@ impl MinioVariables {
     }
 
     /// Returns the targets that the `MINIO_NOTIFY_WEBHOOK_*` variables define.
+    #[doc(hidden)]
     pub fn webhooks(&self) -> Result<Vec<quorate_registry::Target>, MinioError> {
         minio_notify::targets(&self.0)
     }

@@ -21,7 +21,7 @@ mod builtin;
 mod context;
 mod edit;
 mod error;
-mod identities;
+mod identity_changes;
 mod index;
 mod named_objects;
 mod names;

@@ -51,7 +51,7 @@ static ISSUER_UP: LazyLock<IntGaugeVec> = LazyLock::new(|| {
 /// The error for a request that got no complete response, or a file that cannot be read.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct FetchError(pub(crate) String);
+pub struct FetchError(pub String);
 
 /// A POST request to a token endpoint.
 pub struct TokenRequest {

@@ -63,6 +63,7 @@ pub struct AccessLogConfig {
     pub region: Option<String>,
     /// Time for which the records of one log object are collected.
     pub interval: Duration,
+    /// The clock that schedules deliveries.
     pub clock: Arc<dyn Clock>,
     /// The source of the unique part of each key.
     pub entropy: Arc<dyn Entropy>,

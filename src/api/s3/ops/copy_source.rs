@@ -18,7 +18,7 @@ use crate::s3::request::conditions::{self, ConditionResult};
 use crate::s3::request::{Request, to_key};
 use quorate_access::rate_limit::Pacer;
 use quorate_base::env::is_bulk;
-use quorate_base::env::log::{self, Instrument as _};
+use quorate_base::env::log::Instrument as _;
 use quorate_base::types::Key;
 use quorate_catalog::{
     BodyError, BodySource, ByteStream, CatalogError, ChecksumAlgorithm, ObjectReader, VerifiedBody,

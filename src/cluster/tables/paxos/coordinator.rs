@@ -183,6 +183,7 @@ impl Coordinator {
     /// Works like [`Coordinator::scan`], but ends before the sort key `until`. With
     /// [`ReadDetail::RecordAndBytes`], a record includes its client data, unless it is large or comes
     /// from an older release.
+    #[doc(hidden)]
     pub async fn scan_range(
         &self,
         query: &ScanQuery,
@@ -197,6 +198,7 @@ impl Coordinator {
 
     /// Works like [`Coordinator::scan`], but returns only the rows in `segment` if one is given. The
     /// segment must belong to the query's only slice.
+    #[doc(hidden)]
     pub async fn scan_within(
         &self,
         query: &ScanQuery,

@@ -181,6 +181,7 @@ impl QuorumCoordinator {
 
     /// Records that these replicas may have missed a write for which no hint exists. Live replicas
     /// are repaired soon, and the others are repaired when they return.
+    #[doc(hidden)]
     pub fn record_missed(&self, partition: Partition, replicas: &[NodeId]) {
         let me = self.context.node;
         let is_up = |replica_id: &NodeId| {
@@ -212,6 +213,7 @@ impl QuorumCoordinator {
     }
 
     /// Returns whether this node is rebuilding `partition`.
+    #[doc(hidden)]
     pub fn is_rebuilding(&self, partition: Partition) -> bool {
         self.quorum_status(partition) == QuorumStatus::Rebuilding
     }

@@ -27,6 +27,7 @@ impl Replica {
     ///
     /// # Errors
     /// Returns an error if the rows cannot be read.
+    #[doc(hidden)]
     pub async fn last_keys(
         &self,
         table: TableId,

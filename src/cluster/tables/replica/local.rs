@@ -173,6 +173,7 @@ impl Replica {
     }
 
     /// Returns the queue of local rows that failed their checksum.
+    #[doc(hidden)]
     pub fn corrupt_rows(&self) -> &RepairQueue<Partition> {
         &self.corrupt_rows
     }

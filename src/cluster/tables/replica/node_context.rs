@@ -132,6 +132,7 @@ impl NodeContext {
     ///
     /// # Errors
     /// Returns [`ReplicationError::ClockSkew`] if the clock disagrees with most peers.
+    #[doc(hidden)]
     pub fn check_clock(&self) -> Result<(), ReplicationError> {
         let checked = self.clocks.check(self.clock.monotonic());
         checked.map_err(|fault| ReplicationError::ClockSkew(fault.to_string()))
@@ -139,6 +140,7 @@ impl NodeContext {
 
     /// Returns the wall-clock time for dates that no other node validates. If this node's clock is
     /// ahead of its peers, the lead is ignored, so that expirations happen late rather than early.
+    #[doc(hidden)]
     pub fn time_of_day(&self) -> UnixMillis {
         self.clocks.time_of_day(self.clock.wall(), self.clock.monotonic())
     }
@@ -148,6 +150,7 @@ impl NodeContext {
     /// # Errors
     /// Returns [`ReplicationError::ClockSkew`] if the clock is more than `max_lead` ahead of most
     /// peers.
+    #[doc(hidden)]
     pub fn check_clock_lead(&self, max_lead: Duration) -> Result<(), ReplicationError> {
         let is_too_far =
             |lead| u64::try_from(lead).is_ok_and(|lead| Duration::from_millis(lead) > max_lead);
@@ -252,6 +255,7 @@ impl NodeContext {
 
     /// Returns the current time for comparison with other nodes' wall clocks. This is the HLC time,
     /// unless a wall clock that was once fast has left the HLC far ahead.
+    #[doc(hidden)]
     pub fn date(&self) -> HybridTime {
         let (now, wall) = (self.now(), HybridTime::from_millis(self.clock.wall().0));
         let ahead = now.millis().saturating_sub(wall.millis());
@@ -265,6 +269,7 @@ impl NodeContext {
     /// [`NodeContext::date`], but no earlier than the peers' timestamps. The lower bound is needed
     /// because a fence that was raised while the clocks were ahead stays ahead. A node that has
     /// received no peer timestamp uses its HLC for the same reason.
+    #[doc(hidden)]
     pub fn start_time(&self) -> HybridTime {
         match HybridTime(self.peer_time.load(Ordering::Relaxed)) {
             HybridTime(0) => self.now(),

@@ -69,6 +69,7 @@ impl Replica {
     ///
     /// # Errors
     /// Returns the errors of [`Replica::read`].
+    #[doc(hidden)]
     pub async fn fetch_verified(
         self: &Arc<Self>,
         row: &RowKey,

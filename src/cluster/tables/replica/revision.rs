@@ -29,10 +29,13 @@ const PAGE_BYTES: usize = 4 << 20;
 /// A row on this node. It may be current, stale, or held as a hint for another node.
 #[derive(Clone, Debug)]
 pub struct LocalRow {
+    /// The table and the key of the row.
     pub row: RowKey,
+    /// The partition in which this node stores the row.
     pub partition: Partition,
     /// The row's replication factor.
     pub n: u8,
+    /// The record in its stored format.
     pub record: Bytes,
 }
 
@@ -70,6 +73,7 @@ pub struct Revision {
     partition: u32,
     #[serde(with = "serde_bytes")]
     replaces: [u8; 16],
+    /// The record in its stored format.
     pub record: Bytes,
 }
 
@@ -92,6 +96,7 @@ impl Replica {
     ///
     /// # Errors
     /// Returns an error if storage fails.
+    #[doc(hidden)]
     pub async fn local_page(
         &self,
         table: TableId,
@@ -127,6 +132,7 @@ impl Replica {
     /// # Errors
     /// Returns an error if storage fails, a record is corrupt, or the table's write hook rejects
     /// the change.
+    #[doc(hidden)]
     pub async fn revise(&self, revision: &Revision) -> Result<bool, ReplicationError> {
         let (row, partition) = (revision.row.clone().key(), Partition(revision.partition));
         let (schema, key) = (self.schema(row.table)?, row.stored(partition));

@@ -116,6 +116,7 @@ impl Replica {
     }
 
     /// Works like [`Replica::fold_slice_rows`] for one segment of an index shard.
+    #[doc(hidden)]
     pub async fn fold_segment<T: Default + Send + 'static>(
         &self,
         table: TableId,

@@ -552,6 +552,8 @@ impl Tables {
         Some(self.schema(table)?.upgraded(record))
     }
 
+    /// Returns the schema of `table`, or `None` if the table is not registered.
+    #[doc(hidden)]
     pub fn schema(&self, table: TableId) -> Option<&Arc<dyn Schema>> {
         self.schemas.get(&table)
     }

@@ -39,6 +39,7 @@ pub trait BucketView: Send + Sync {
 
 impl Repair {
     /// Connects the registry. Only the first call has an effect.
+    #[doc(hidden)]
     pub fn rely_on(&self, buckets: Box<dyn BucketView>) {
         drop(self.buckets.set(buckets));
     }

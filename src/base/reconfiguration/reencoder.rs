@@ -1,0 +1,13 @@
+//! The interface through which a membership change waits for the re-encoding of objects.
+
+use crate::ring::Layout;
+use crate::types::ReencodingProgress;
+
+/// The planner's interface to the job that re-encodes stored objects.
+pub trait Reencoder: Send + Sync {
+    /// Returns this node's re-encoding progress for `layout`.
+    fn progress(&self, layout: &Layout) -> ReencodingProgress;
+
+    /// Describes how a change from `layout` to `target` affects erasure-coded objects.
+    fn notes(&self, layout: &Layout, target: &Layout) -> Vec<String>;
+}
