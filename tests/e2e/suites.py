@@ -11,7 +11,7 @@ import math
 import os
 import pathlib
 import subprocess
-from collections.abc import Generator
+from collections.abc import Container, Generator
 
 import pytest
 
@@ -33,11 +33,11 @@ class Share:
     seconds: int = 0
 
 
-def divide(commits: dict[str, str], durations: dict[str, int]) -> list[Share]:
+def divide(commits: dict[str, str], durations: dict[str, int], indivisible: Container[str] = ()) -> list[Share]:
     """Packs tests into shares, first fit. `commits` maps each test to the commit that it needs, or to "".
 
-    The tests of a file stay together unless they exceed the budget, because they share fixtures. Upgrade tests have
-    their own shares, which leaves time for the build of their commit.
+    The tests of a file stay together unless they exceed the budget, because they share fixtures. Tests in `indivisible`
+    stay together even then. Upgrade tests have their own shares, which leaves time for the build of their commit.
     """
     files = collections.defaultdict(list)
     for test, commit in commits.items():
@@ -48,7 +48,8 @@ def divide(commits: dict[str, str], durations: dict[str, int]) -> list[Share]:
 
     shares: list[Share] = []
     for (_, commit), tests in sorted(files.items()):
-        for group in [tests] if seconds(tests) <= BUDGET_SECONDS else [[test] for test in tests]:
+        together = seconds(tests) <= BUDGET_SECONDS or tests[0] in indivisible
+        for group in [tests] if together else [[test] for test in tests]:
             limit = BUDGET_SECONDS - seconds(group)
             share = next((share for share in shares if share.commit == commit and share.seconds <= limit), None)
             if share is None:
@@ -90,7 +91,8 @@ def select(config: pytest.Config, items: list[pytest.Item]) -> set[str]:
         return set(automatic)
     if config.option.suite == "quick":
         return automatic.keys() - lengthy.keys()
-    shares = divide(lengthy, read_durations(config)) or [Share("")]
+    indivisible = {test for test in lengthy if automatic[test].get_closest_marker("indivisible")}
+    shares = divide(lengthy, read_durations(config), indivisible) or [Share("")]
     index = rotation_number(config) % len(shares)
     share = shares[index]
     config.stash[SUMMARY] = (

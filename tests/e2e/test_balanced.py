@@ -49,7 +49,7 @@ from test_versions import (
     versioned,
 )
 
-pytestmark = pytest.mark.lengthy
+pytestmark = [pytest.mark.lengthy, pytest.mark.indivisible]
 
 
 @pytest.fixture(scope="module")
