@@ -21,6 +21,8 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+          # The rolling upgrades build earlier commits.
+          fetch-depth: 0
       # Ubuntu 24.04 restricts the unprivileged namespaces in which the fault injection tests run.
       - name: Allow user namespaces
         run: sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
