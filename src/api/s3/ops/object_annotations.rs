@@ -38,10 +38,11 @@ impl ListObjectAnnotations {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        let (record, served) = call.access.target()?.read_record(call.catalog(), &self.key).await?;
+        let target = call.access.target()?;
+        let (record, served) = target.read_record(call.catalog(), &self.key).await?;
         let mut xml = Xml::document("ListObjectAnnotationsOutput");
         xml.open("Annotations").close();
-        xml.text("Bucket", call.bucket()?.name.as_str()).text("Key", self.key.as_str());
+        xml.text("Bucket", target.bucket_for_lookup().name.as_str()).text("Key", self.key.as_str());
         if let Some(prefix) = &self.prefix {
             xml.text("AnnotationPrefix", prefix);
         }
