@@ -68,8 +68,7 @@ impl Registry {
             &change
             && policy.has_revision_5_actions()
         {
-            let feature = "policy actions for annotations or the default storage class";
-            self.require_revision(POLICY_ACTIONS_REVISION, feature)?;
+            self.require_revision_5_actions()?;
         }
         if let SettingsChange::RateLimits(limits) = &change {
             self.check_rate_limits(*limits)?;
@@ -100,6 +99,12 @@ impl Registry {
     /// Returns [`RegistryError::Unavailable`] with the name of a member that must be upgraded.
     pub fn require_upgraded_members(&self, feature: &str) -> Result<(), RegistryError> {
         self.require_revision(1, feature)
+    }
+
+    /// Rejects the policy actions of feature revision 5 until every member knows them.
+    pub(crate) fn require_revision_5_actions(&self) -> Result<(), RegistryError> {
+        let feature = "policy actions for annotations or the default storage class";
+        self.require_revision(POLICY_ACTIONS_REVISION, feature)
     }
 
     fn require_revision(&self, revision: u32, feature: &str) -> Result<(), RegistryError> {

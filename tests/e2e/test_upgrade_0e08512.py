@@ -8,13 +8,16 @@ import tarfile
 from collections.abc import Callable, Iterator
 
 import pytest
+from botocore.exceptions import ClientError
 
 import data_0e08512 as stored
 import former
 from cluster import Cluster, until
+from iam_accounts import allow, client, deny, policy
 from load import Load
 from prerequisites import former_binary
 from receivers import Webhook, subscribe
+from refusals import refused
 from site_pair import Writers, contents, copy_states, eventually
 from test_members import Race, must_be_rare
 from test_upgrade import upgrade
@@ -136,3 +139,35 @@ def test_the_nodes_of_two_sites_are_upgraded_one_at_a_time_under_load(
     failures = [failure for load in loads for failure in load.failures]
     must_be_rare(failures + race.failures, sum(load.done for load in loads))
     until(lambda: first.cli("status", check=False).returncode == 0, 180, lambda: first.cli("status").stdout)
+
+
+@pytest.mark.upgrade("0e08512")
+def test_a_denial_that_older_nodes_cannot_parse_waits_for_the_last_upgrade(new_cluster: Callable[..., Cluster]) -> None:
+    cluster = new_cluster(3, binary=OLD_BINARY)
+    first, *others = cluster.nodes
+    upgrade(first)
+    iam, sts = client(first, "iam", cluster.key), client(first, "sts", cluster.key)
+    action = "s3:PutBucketDefaultStorageClass"
+    denial = policy(deny(action))
+    changes = [
+        lambda: iam.put_user_policy(UserName="ann", PolicyName="inline", PolicyDocument=denial),
+        lambda: iam.create_policy(PolicyName="managed", PolicyDocument=denial),
+        lambda: sts.get_federation_token(Name="session", Policy=denial),
+    ]
+
+    def succeeds(change: Callable[[], object]) -> bool:
+        with contextlib.suppress(ClientError):
+            return bool(change())
+        return False
+
+    until(lambda: succeeds(lambda: iam.create_user(UserName="ann")), 30, first.tail)
+    iam.put_user_policy(UserName="ann", PolicyName="grant", PolicyDocument=policy(allow(action)))
+    for change in changes:
+        with refused("ServiceUnavailable", status=503):
+            change()
+
+    for node in others:
+        upgrade(node)
+    until(lambda: succeeds(changes[0]), 30, first.tail)
+    for change in changes[1:]:
+        change()

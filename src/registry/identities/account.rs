@@ -282,6 +282,15 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl Account {
+    /// Counts the inline policies, policy versions and key policies that need feature revision 5.
+    pub(super) fn revision_5_policies(&self) -> usize {
+        let identities = self.users.values().chain(self.groups.values()).chain(self.roles.values());
+        let inline = identities.flat_map(|it| it.inline.values()).map(|it| &it.document);
+        let managed = self.policies.values().flat_map(|it| &it.versions).map(|it| &it.document);
+        let of_keys = self.keys.values().filter_map(|key| key.policy.as_ref());
+        inline.chain(managed).chain(of_keys).filter(|it| it.denies_revision_5_actions()).count()
+    }
+
     /// Creates an account without identities.
     #[must_use]
     pub const fn new(owner: OwnerId) -> Self {

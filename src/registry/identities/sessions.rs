@@ -315,6 +315,9 @@ impl Registry {
         request: SessionRequest<'_>,
     ) -> Result<SessionCredentials, IamError> {
         self.require_identity_support("temporary credentials")?;
+        if request.policy.as_ref().is_some_and(IdentityPolicy::denies_revision_5_actions) {
+            self.require_revision_5_actions()?;
+        }
         let context = self.coordinator.context();
         let now = context.clock.wall();
         let session = request.into_session(now, &*context.entropy)?;

@@ -208,6 +208,13 @@ impl Registry {
             is_key_taken: &is_key_taken,
         };
         let result = change(&mut edit)?;
+        // Only an added policy is rejected, so that a revocation always works.
+        if let Err(error) = self.require_revision_5_actions()
+            && edit.revision_5_policies()
+                > self.cache.open_account(owner, existing)?.revision_5_policies()
+        {
+            return Err(error.into());
+        }
         let text = encode(&edit.account, entropy.next_id())?;
         // Disabling a key or revoking a session adds a few bytes, and must work in a full account.
         let is_small =

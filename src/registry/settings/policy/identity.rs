@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
 
-use super::statement::{PolicyKind, Statement};
+use super::statement::{Effect, PolicyKind, Statement};
 use super::{
     MalformedPolicy, PolicyDecision, PolicyQuery, ResourceDecision, evaluate, parse_statements,
     parse_within_limits,
@@ -102,6 +102,13 @@ impl IdentityPolicy {
     #[must_use]
     pub fn evaluate(&self, query: &PolicyQuery<'_>) -> PolicyDecision {
         evaluate(self.0.statements(PolicyKind::Identity), query).into()
+    }
+
+    /// Returns whether the policy denies an action that feature revision 5 introduced. An older node
+    /// cannot parse such a policy, and would deny every request of its holder.
+    pub(crate) fn denies_revision_5_actions(&self) -> bool {
+        let statements = self.0.statements(PolicyKind::Identity).unwrap_or_default();
+        statements.iter().any(|it| it.effect == Effect::Deny && it.has_revision_5_actions())
     }
 
     /// Returns the number of substring searches that one evaluation may need.
