@@ -204,7 +204,8 @@ mutations: deps ## Check that the tests detect every planted bug (MUTATIONS_ARGS
 	$(if $(FEATURES),,rm -f "$(QUORATE_BIN)")
 
 fuzz: deps ## Fuzz the parsers with mutated input (FOR=30 seconds per target)
-	@export FUZZ_SECONDS=$(FOR) && $(BUILD) test --release --locked --workspace $(FEATURES) --lib fuzz:: -- --nocapture
+	@export FUZZ_SECONDS=$(FOR) && $(BUILD) test --release --locked --workspace $(FEATURES) --lib -- --nocapture \
+		fuzz:: codec::reader::tests::mutated
 
 fuzz-guided: deps ## Fuzz the parsers with coverage guidance (FOR=30 seconds per target, ONLY=name filter)
 	@eval "$$(scripts/prebuilt-rocksdb.sh)" && CARGO="$(QUICK)" tests/fuzz/guided.sh $(FOR) $(ONLY)

@@ -921,7 +921,7 @@ fn cpu_time() -> Duration {
 }
 
 /// Benchmarks calls and bulk transfers with both nodes in one process. Run it with `cargo test
-/// --release --test peers -- --ignored --nocapture`.
+/// --release --workspace --test peers -- --ignored --nocapture`.
 #[test]
 #[ignore = "benchmark"]
 fn measure_calls_and_bulk() {

@@ -26,4 +26,8 @@ jobs:
       # Ubuntu 24.04 restricts the unprivileged namespaces in which the fault injection tests run.
       - name: Allow user namespaces
         run: sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
-      - run: .ci/run
+      # Tests that mount file systems or create network namespaces need root, and fail in CI without it.
+      - name: Run all checks
+        run: |
+          git config --global --add safe.directory "$PWD"
+          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run

@@ -145,6 +145,9 @@ def function(syntax: Syntax, path: str, item: Json, outer_generics: Json) -> str
             parameters = parameters if receiver["borrowed_ref"]["lifetime"] else ["'s", *parameters]
     returns = "" if output == "()" else f" -> {output}"
     qualifiers = "".join(f"{word} " for word in ("const", "async", "unsafe") if header[f"is_{word}"])
+    if path == "quorate::env::mutation::is_planted":
+        # The function is const only without the feature `mutations`, and the test must compile with and without it.
+        qualifiers = ""
     pointer = f"fn({', '.join(inputs)}){returns}"
     if not (is_generic or qualifiers or "impl " in pointer) and is_complete(pointer):
         return f"let _: {f'for{angled(parameters)} ' if parameters else ''}{pointer} = {path};"

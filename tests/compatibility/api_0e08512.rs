@@ -3366,7 +3366,7 @@ fn env_mutation_Mutation() {
     { const fn f(a: Mutation) -> &'static str { Mutation::name(a) } }
     let _: fn(Mutation) -> &'static str = Mutation::about;
 }
-fn env_mutation_is_planted() { { const fn f(a: Mutation) -> bool { quorate::env::mutation::is_planted(a) } } }
+fn env_mutation_is_planted() { let _: fn(Mutation) -> bool = quorate::env::mutation::is_planted; }
 fn env_probe_Listener() {
     fn _dyn(_: &dyn quorate::env::probe::Listener) {}
     struct OnlyRequired<T>(T);

@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn every_asset_file_is_served() {
-        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/console/assets");
+        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/console/assets");
         let entries = std::fs::read_dir(directory).unwrap();
         let mut names: Vec<_> = entries.map(|entry| entry.unwrap().file_name()).collect();
         names.sort();
