@@ -215,9 +215,14 @@ def test_what_is_in_the_page_cache_is_taken_from_there_and_the_rest_from_the_dis
         assert answer["Body"].read() == body[start:end]
         return node.metric("quorate_store_segment_bytes_read_cached_total") - before
 
-    taken_from_cache()
-    assert taken_from_cache() == len(body)
-    assert taken_from_cache(EXTENT - 1, EXTENT + 1) == 2 * CHUNK, "one chunk of each extent"
+    def are_reads_cached():
+        # The second range needs one chunk of each extent.
+        counts.append((taken_from_cache(), taken_from_cache(EXTENT - 1, EXTENT + 1)))
+        return counts[-1] == (len(body), 2 * CHUNK)
+
+    # The kernel may evict a page at any time. Each read loads the evicted pages again.
+    counts = []
+    until(are_reads_cached, 60, lambda: f"bytes that were served from the page cache: {counts}")
 
     with open(min((node.data_dir / "segments").rglob("*.seg")), "rb") as segment:
         os.posix_fadvise(segment.fileno(), 4 * MIB, 4 * MIB, os.POSIX_FADV_DONTNEED)
