@@ -86,7 +86,7 @@ install_base() {
     from_debian rclone
     from_debian s3cmd
     from_debian curl
-    from_pypi e2e-venv 'boto3>=1.43.11,<2' 'awscli>=1.42,<2' 'awscrt>=0.32,<1' 'pytest>=8,<10' 'pytest-xdist>=3.6,<4' \
+    from_pypi e2e-venv 'boto3>=1.45.8,<2' 'awscli>=1.42,<2' 'awscrt>=0.32,<1' 'pytest>=8,<10' 'pytest-xdist>=3.6,<4' \
         'openapi-spec-validator>=0.7,<1' 'minio>=7.2.16,<8' 'obstore>=0.12,<0.13' 's5cmd>=0.3.3,<0.4' \
         'playwright>=1.50,<2' 'kafka-python>=2.2,<3' 'pika>=1.3,<2'
 }
