@@ -1,7 +1,7 @@
 //! Quota enforcement for buckets and bucket owners. The gateway checks the quota before it accepts
 //! a body.
 //!
-//! The first live replica of each [segment](super::segments) reports that segment's usage, and the
+//! The first live replica of each [segment](super::scan_ranges) reports that segment's usage, and the
 //! gateway adds the writes that it has admitted since that report. A quota can therefore be exceeded
 //! only by the writes that other gateways admitted since the last count. One request to each node
 //! covers all of that node's segments.

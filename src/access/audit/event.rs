@@ -190,7 +190,7 @@ fn escape_separators(json: String) -> String {
     escaped
 }
 
-/// Returns a copy of `text` that is cut to [`TEXT_BYTES_MAX`]. A cut value ends with an ellipsis.
+/// Returns a copy of `text` that is cut to `TEXT_BYTES_MAX`. A cut value ends with an ellipsis.
 pub fn clipped(text: &str) -> String {
     if text.len() <= TEXT_BYTES_MAX {
         return text.to_owned();

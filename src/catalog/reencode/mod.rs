@@ -1,7 +1,7 @@
 //! The background job that re-encodes stored bodies to match the current form of their storage
 //! class. A form is either replication or a specific erasure code.
 //!
-//! The job works on [segments](super::segments), and this module calls each of them a shard. A split
+//! The job works on [segments](super::scan_ranges), and this module calls each of them a shard. A split
 //! replaces a segment with new ones, which are counted from the start.
 //!
 //! The first live replica of each shard is responsible for that shard. The job counts the
