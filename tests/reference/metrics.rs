@@ -5,6 +5,7 @@
 
 use std::any::type_name_of_val;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use syn::visit::{self, Visit};
 use syn::{Expr, ExprCall, LitStr, Local, Pat};
@@ -145,7 +146,10 @@ fn is_name_character(character: char) -> bool {
 fn declared_metrics() -> BTreeMap<String, Metric> {
     let mut declarations = Declarations::default();
     Source::load().visit("quorate", &mut declarations);
-    let Declarations { metrics, mentioned, .. } = declarations;
+    let Declarations { metrics, mut mentioned, .. } = declarations;
+    // The names of the crates have the same prefix, and the table of log targets lists them.
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../src");
+    mentioned.retain(|name| !crates.join(&name[PREFIX.len()..]).join("Cargo.toml").exists());
     let missed: Vec<_> = mentioned.iter().filter(|name| !metrics.contains_key(*name)).collect();
     assert!(missed.is_empty(), "no constructor in env::metrics declares {missed:?}");
     metrics
