@@ -13,7 +13,8 @@ git cat-file -e "$COMMIT" 2>/dev/null || {
 }
 source=$(mktemp -d)
 trap 'rm -rf "$source"' EXIT
-git archive "$COMMIT" | tar -x -C "$source"
+# Cargo compares modification times, so files with the commit's date could pass for already compiled.
+git archive "$COMMIT" | tar -x --touch -C "$source"
 cp config/quick.toml "$source/config/"
 eval "$(scripts/prebuilt-rocksdb.sh)"
 # Compiled dependencies are shared with the checkout. In these commits, the package `quorate` is the whole server.
