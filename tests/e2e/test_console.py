@@ -890,6 +890,7 @@ def test_pages_have_no_barriers_and_fit_their_width(new_tab, cluster, s3, bucket
     }.items():
         tab.go(at(page, bucket=bucket, key=key, setting="cors"))
         look(page, text)
+    tab.go(at("credentials"))
     tab.press("Create access key")
     look("dialog", "key create")
 

@@ -15,7 +15,7 @@ PREFIX = pathlib.Path(os.environ.get("E2E_SDKS", "/nonexistent")) / "opentofu"
 TOFU = PREFIX / "bin/tofu"
 
 
-@pytest.mark.lengthy
+@pytest.mark.alone
 @pytest.mark.needs("opentofu")
 def test_the_plan_after_an_apply_is_empty(cluster, tmp_path):
     account = Account(cluster.nodes[0])

@@ -251,7 +251,10 @@ def test_removing_a_dead_node_of_six_reencodes_from_the_remaining_fragments(zone
     until(lambda: all(codes(first, bucket, keys) == {"4+2"} for bucket in buckets), PATIENCE, cluster.tails)
     kill(first, [cluster.nodes[5]])
 
-    first.cli("node", "remove", "n6", "--yes")
+    # At the level eventual, the dead node may have been the only replica of a write.
+    refused = first.cli("node", "remove", "n6", "--yes", check=False)
+    assert refused.returncode == 1 and "may lose recent writes to bucket eventual" in refused.stderr
+    first.cli("node", "remove", "n6", "--yes", "--force")
     until(lambda: not cli_json(first, "transfers")["is_moving"], 2 * PATIENCE, lambda: first.cli("transfers").stdout)
 
     for bucket in buckets:

@@ -151,7 +151,7 @@ def test_swapping_the_secrets_reverses_a_rotation_after_its_rewrap(new_cluster):
             await_members(cluster.nodes)
             stored.add(node, secrets.token_hex(4))
         third.stop()
-        assert "n3 did not report" in first.cli("secret", "rewrap", check=False).stderr
+        assert "n3 did not respond" in first.cli("secret", "rewrap", check=False).stderr
         third.start()
         await_members(cluster.nodes)
         first.cli("secret", "rewrap")
