@@ -152,7 +152,7 @@ def test_a_denial_that_older_nodes_cannot_parse_waits_for_the_last_upgrade(new_c
     changes = [
         lambda: iam.put_user_policy(UserName="ann", PolicyName="inline", PolicyDocument=denial),
         lambda: iam.create_policy(PolicyName="managed", PolicyDocument=denial),
-        lambda: sts.get_federation_token(Name="session", Policy=denial),
+        lambda: sts.assume_role(RoleArn="arn:xxx:xxx:xxx:xxxx", RoleSessionName="session", Policy=denial),
     ]
 
     def succeeds(change: Callable[[], object]) -> bool:
