@@ -20,6 +20,8 @@ mkdir -p "$folder"
 wrapper=$folder/rustc
 cat >"$wrapper" <<'WRAPPER'
 #!/bin/sh
+# These executables do not link libFuzzer, which defines the functions that instrumented code calls.
+case " $* " in *" --crate-name build_script_build "* | *" --crate-name quorate_features "*) exec "$@" ;; esac
 exec "$@" -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
     -Cllvm-args=-sanitizer-coverage-trace-compares
@@ -37,7 +39,7 @@ programs=$(RUSTC_WORKSPACE_WRAPPER=$wrapper "${cargo[@]}" test --no-run --releas
 
 export FUZZ_FOLDER=$folder FUZZ_SECONDS=$seconds
 while read -r program; do
-    "$program" fuzz:: --nocapture | sed -n 's/.*target \([^ ]*\) \([^ ]*\)$/\1 \2/p' |
+    "$program" fuzz:: codec::reader::tests::mutated --nocapture | sed -n 's/.*target \([^ ]*\) \([^ ]*\)$/\1 \2/p' |
         { grep -F -- "$wanted" || true; } | sed "s|^|\"$program\" |"
 done <<<"$programs" | sort >"$folder/targets"
 [[ -s $folder/targets ]] || { echo "no fuzz target matches '$wanted'" >&2; exit 1; }

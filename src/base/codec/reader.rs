@@ -420,7 +420,7 @@ mod tests {
     #[test]
     fn mutated_messages_are_read_as_rmp_serde_reads_them() {
         let corpus = shapes().into_iter().map(|shape| rmp_serde::to_vec_named(&shape).unwrap());
-        Target::binary("message reader", corpus).run(|bytes| {
+        Target::binary("message-reader", corpus).run(|bytes| {
             let ours = read::<Shape>(bytes);
             let has_invalid_name = ours.as_ref().is_err_and(|error| {
                 matches!(error, Error::Utf8Error(_)) || error.to_string().contains("the name of a")
