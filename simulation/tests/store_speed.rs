@@ -1,5 +1,5 @@
 //! Benchmarks for local storage. Run them with `cargo test --release -p quorate-simulation --test
-//! store_speed -- --ignored --nocapture --test-threads=1`.
+//! simulation store_speed:: -- --ignored --nocapture --test-threads=1`.
 
 use std::sync::Arc;
 use std::time::Duration;
