@@ -7,7 +7,6 @@ use std::sync::Arc;
 use async_trait::async_trait;
 
 use quorate_catalog::{BacklogLimit, Delivery, DeliveryError, DeliveryRequest};
-use quorate_network::client::outbound::HyperConnector;
 use quorate_registry::settings::Purpose;
 use quorate_sync::bucket_replication::{Replicator, backfill_worker};
 
@@ -45,8 +44,7 @@ pub(super) fn start(node: &Arc<Node>) {
         deliveries.0.insert(Purpose::Notification, Arc::new(notifier.clone()));
     }
     let replicator = node.replicator.get_or_init(|| {
-        let connector = HyperConnector::new(Arc::clone(&node.environment().clock));
-        Arc::new(Replicator::new(node.catalog.clone(), Arc::new(connector)))
+        Arc::new(Replicator::new(node.catalog.clone(), node.connector()))
     });
     deliveries.0.insert(Purpose::Replication, Arc::clone(replicator) as Arc<dyn Delivery>);
     node.workers.start([backfill_worker(node.catalog.clone())]);

@@ -1,9 +1,6 @@
 //! The startup of the importer, and the health findings about imports.
 
-use std::sync::Arc;
-
 use quorate_admin::admin_api::Finding;
-use quorate_network::client::outbound::HyperConnector;
 use quorate_sync::bucket_import::Importer;
 
 use super::admin::health::codes::HealthCode;
@@ -13,8 +10,7 @@ impl Node {
     /// Creates the importer and starts its scans. Call this before the listeners open.
     pub(super) fn start_importer(&self) {
         let importer = self.importer.get_or_init(|| {
-            let connector = HyperConnector::new(Arc::clone(&self.environment().clock));
-            Importer::new(self.catalog.clone(), Arc::new(connector))
+            Importer::new(self.catalog.clone(), self.connector())
         });
         self.workers.start([importer.worker()]);
     }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use quorate_base::env::log;
-use quorate_network::client::outbound::HyperConnector;
 use quorate_registry::{RegistryError, Target, TargetError, TargetKind};
 use quorate_sync::events::Notifier;
 
@@ -18,10 +17,9 @@ impl Node {
     /// Creates the notifier. Call this once, before the dispatcher starts and the listeners open.
     pub(super) fn start_notifier(&self, config: &Config) {
         let notifier = self.notifier.get_or_init(|| {
-            let http = HyperConnector::new(Arc::clone(&self.environment().clock));
             let brokers = Brokers { clock: Arc::clone(&self.environment().clock) };
             let region = config.s3.region.as_deref().unwrap_or(DEFAULT_REGION);
-            Notifier::new(&self.catalog, region, Arc::new(http), Arc::new(brokers))
+            Notifier::new(&self.catalog, region, self.connector(), Arc::new(brokers))
         });
         self.workers.start([notifier.worker()]);
     }

@@ -13,18 +13,16 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Semaphore, oneshot};
 
 use quorate_access::audit::Recorder;
-use quorate_access::iam_api::{IamConfig, IamFrontend};
 use quorate_access::identity_providers::Federation;
 use quorate_admin::admin_api::routes_with;
 use quorate_admin::console::Api;
-use quorate_api::kv::{KvConfig, KvFrontend};
-use quorate_api::s3::{ConsolePorts, Health, S3Config, S3Frontend};
-use quorate_base::env::{Clock, OsClock, OsEntropy, Tasks, blocking, log, metrics};
+use quorate_api::s3::Health;
+use quorate_base::env::{OsClock, OsEntropy, Tasks, blocking, log, metrics};
 use quorate_base::ring::PartitionCount;
 use quorate_base::types::{ByteCount, Zone};
 use quorate_blob::BlobRepairSettings;
 use quorate_catalog::{CatalogLimits, GcSettings};
-use quorate_cluster::membership::{AgreedClock, ChitchatGossip, Gossip, GossipConfig};
+use quorate_cluster::membership::{ChitchatGossip, Gossip, GossipConfig};
 use quorate_cluster::tables::{HintLimits, RepairSettings, Timeouts};
 use quorate_network::http::{Environment, Limits, Proxies, Server, Tls, router};
 use quorate_network::net::{QuicConfig, QuicLimits, QuicTransport, Transport};
@@ -34,6 +32,8 @@ use quorate_store::{
     RocksMeta, max_connections_for_limit, max_peer_connections, raise_descriptor_limit,
 };
 
+use super::sizes::max_concurrent_bodies;
+use super::services::start_background_work;
 use super::addresses::resolve_addresses;
 use super::admin::control::AdminBackend;
 use super::admin::traffic::TrafficHistory;
@@ -46,7 +46,6 @@ use super::layout_overrides::warn_about_overrides;
 use super::listeners::HttpListeners;
 use super::memory::default_block_cache;
 use super::peer_readiness::PeerReadiness;
-use super::placements::SiteFrontends;
 use super::preflight::check_ports_and_directory;
 use super::provisioning::ProvisioningTask;
 use super::rejoin::{EmptyDirectory, ProcessEnvironment, adopt_identity, find_former_member};
@@ -54,10 +53,8 @@ use super::s3_port::S3Port;
 use super::secrets::Secrets;
 use super::sizes;
 use super::start::{Node, NodeEnvironment, NodeSettings, StoredState};
-use super::vault::VaultClient;
 
-/// Approximate upper bound on the memory of one upload: its queued chunks and read buffers.
-const BYTES_PER_BODY: u64 = 2 << 20;
+
 /// Time that in-flight requests get to finish during shutdown.
 const STOP_GRACE: Duration = Duration::from_secs(10);
 /// The key of the local row that stores the last advertised address.
@@ -187,9 +184,7 @@ impl RunningNode {
         )
         .await
         .context("cannot start the node")?;
-        configure_background_work(&config, &node)?;
-        super::sites::start(&node);
-        super::deliveries::start(&node);
+        start_background_work(&config, &node)?;
         let admin_backend =
             admin_backend(&config, &node, secrets, Discovery::start(&config, &node, &gossip))?;
         let logs = RequestLogs::start(&config, &node).await?;
@@ -385,10 +380,7 @@ async fn join_gossip(
     Ok((transport, gossip))
 }
 
-fn max_concurrent_bodies(config: &Config) -> usize {
-    let bodies = (config.limits.body_bytes.0 / BYTES_PER_BODY).max(1);
-    usize::try_from(bodies).unwrap_or(usize::MAX)
-}
+
 
 fn settings(config: &Config, secrets: &Secrets) -> NodeSettings {
     NodeSettings {
@@ -424,23 +416,6 @@ fn settings(config: &Config, secrets: &Secrets) -> NodeSettings {
             purge_lag: config.repair.purge_lag,
         },
     }
-}
-
-/// Applies the settings for healing and range splits, and starts packing, the notifier and the
-/// Vault watcher.
-fn configure_background_work(config: &Config, node: &Node) -> anyhow::Result<()> {
-    node.topology.configure_healing(config.repair.healing());
-    node.publish_s3_address(config.s3.listen);
-    node.topology.set_split_size(config.index.split_size);
-    node.start_packing(config.packing.settings());
-    node.start_notifier(config);
-    node.start_key_expiry();
-    node.start_importer();
-    if let Some(vault) = VaultClient::of(&config.vault, node)? {
-        node.workers.start([vault.watcher()]);
-        node.catalog.rely_on_keeper(vault);
-    }
-    Ok(())
 }
 
 /// Creates the backend of the admin API.
@@ -522,55 +497,9 @@ async fn open_client_ports(
     certificate: Option<&Tls>,
 ) -> anyhow::Result<(Api, Api)> {
     let proxies = Proxies::new(&config.s3.trusted_proxies);
-    let entropy = &node.environment().entropy;
-    let clock: Arc<dyn Clock> = Arc::new(AgreedClock {
-        own: Arc::clone(&node.environment().clock),
-        peers: Arc::clone(&node.coordinator.context().clocks),
-    });
-    let frontend = S3Frontend::new(
-        node.catalog.clone(),
-        S3Config {
-            region: config.s3.region.clone(),
-            root_domains: config.s3.root_domains.clone(),
-            health,
-            console: ConsolePorts { admin: config.admin.listen, tls: config.console.tls_listen },
-            default_level: config.s3.default_level,
-            clock: Arc::clone(&clock),
-            entropy: Arc::clone(entropy),
-            requests_max: listeners.limits.requests_max,
-            bodies_max: max_concurrent_bodies(config),
-        },
-    )
-    .with_ignored_headers(extensions.s3.ignored_headers.clone())
-    .with_notifier(node.notifier.get().cloned())
-    .with_watch_hub(node.watch_hub.clone());
-    let rate_limiter = frontend.rate_limiter();
-    super::websites::listen(listeners, config, (&**node, frontend.clone()), certificate).await?;
-    let iam = IamFrontend::new(
-        node.registry().clone(),
-        IamConfig {
-            federation,
-            root_domains: config.s3.root_domains.clone(),
-            clock: Arc::clone(&clock),
-            entropy: Arc::clone(entropy),
-        },
-    );
-    let minio_admin = super::minio_admin::frontend(config, node, &clock);
-    let kv = KvFrontend::new(
-        node.catalog.clone(),
-        KvConfig {
-            region: config.s3.region.clone(),
-            root_domains: config.s3.root_domains.clone(),
-            clock: Arc::clone(&clock),
-            entropy: Arc::clone(entropy),
-        },
-    )
-    .with_rate_limiter(rate_limiter)
-    .with_settings(&listeners.limits, config.s3.default_level)
-    .with_watch_hub(node.watch_hub.clone());
-    let frontends = SiteFrontends::new(node, frontend.clone(), kv);
-    let sites = node.sites().clone();
-    let port = S3Port { s3: frontend, iam, minio_admin, sites, frontends: Arc::clone(&frontends) };
+let port = S3Port::new(node, (config, extensions, &listeners.limits), health, federation);
+super::websites::listen(listeners, config, (&**node, port.s3.clone()), certificate).await?;
+let frontends = Arc::clone(&port.frontends);
     let s3 = proxies.unveil(move |request| port.clone().handle(request));
     listeners.open("s3", config.s3.listen, None, s3.clone()).await?;
     if let (Some(address), Some(tls)) = (config.s3.tls_listen, certificate) {

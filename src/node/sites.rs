@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use quorate_network::client::outbound::HyperConnector;
 use quorate_sync::sites::Sites;
 
 use super::start::Node;
@@ -11,8 +10,7 @@ impl Node {
     /// Returns the handle on the sites. The first call connects it to the registry.
     pub fn sites(&self) -> &Sites {
         self.sites.get_or_init(|| {
-            let connector = HyperConnector::new(Arc::clone(&self.environment().clock));
-            Sites::new(self.catalog.clone(), Arc::new(connector))
+            Sites::new(self.catalog.clone(), self.connector())
         })
     }
 }

@@ -14,6 +14,7 @@
 //! | 10 GiB | 160 MiB | 32 MiB | 384 MiB |
 //! | 10 TiB | 256 MiB | 32 MiB | 576 MiB |
 
+use super::config::Config;
 use quorate_base::types::ByteCount;
 
 /// A segment is limited to `disk size / SEGMENT_DIVISOR`, but the limit is at least
@@ -43,6 +44,12 @@ fn fit_to_disk(configured: ByteCount, limit: u64, minimum: ByteCount) -> ByteCou
         _ => configured.min(ByteCount(limit).max(minimum)),
     }
 }
+
+/// Returns the number of uploads that fit into `limits.body_bytes`.
+pub(super) fn max_concurrent_bodies(config: &Config) -> usize {
+/// Approximate upper bound on the memory of one upload: its queued chunks and read buffers.
+const BYTES_PER_BODY: u64 = 2 << 20;
+let bodies = (config.limits.body_bytes.0 / BYTES_PER_BODY).max(1); usize::try_from(bodies).unwrap_or(usize::MAX) }
 
 #[cfg(test)]
 mod tests {

@@ -237,7 +237,9 @@ pub struct Node {
     pub settings: NodeSettings,
     /// The TLS certificate, which is set once the HTTPS listeners are open.
     pub(super) certificate: OnceLock<Tls>,
-    /// The sender of event notifications, which is set before the dispatcher starts.
+    /// The source of outbound HTTP clients, which [`Node::connector`] returns.
+pub(super) connector: OnceLock<Arc<dyn quorate_network::client::outbound::Connector>>,
+/// The sender of event notifications, which is set before the dispatcher starts.
     pub(super) notifier: OnceLock<quorate_sync::events::Notifier>,
     /// The sites, which [`Node::sites`] creates.
     pub(super) sites: OnceLock<quorate_sync::sites::Sites>,
@@ -336,7 +338,7 @@ impl Node {
             seams: environment,
             settings,
             certificate: OnceLock::new(),
-            notifier: OnceLock::new(),
+            connector: OnceLock::new(),notifier: OnceLock::new(),
             importer: OnceLock::new(),
             sites: OnceLock::new(),
             placements: OnceLock::new(),

@@ -1,0 +1,97 @@
+//! The services that run on top of a started node: its background jobs and its client frontends.
+//! They need no socket, so the simulation runs the same wiring as production.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use axum::body::Body;
+use http::{Request, Response};
+
+use quorate_api::s3::Health;
+use quorate_network::client::outbound::{Connector, HyperConnector, OutboundBody, boxed_body};
+use quorate_network::http::Limits;
+use quorate_sync::bucket_import::Importer;
+use quorate_sync::bucket_replication::Replicator;
+
+use super::config::{Config, Extensions};
+use super::s3_port::S3Port;
+use super::start::Node;
+use super::vault::VaultClient;
+
+impl Node {
+/// Returns the source of the HTTP clients for targets, origins and other sites.
+pub(super) fn connector(&self) -> Arc<dyn Connector> {
+Arc::clone(self.connector.get_or_init(|| Arc::new(HyperConnector::new(Arc::clone(&self.environment().clock)))))
+}
+}
+
+/// Applies the settings for healing and range splits, and starts the background jobs that depend on
+/// the configuration or connect to other systems.
+pub(super) fn start_background_work(config: &Config, node: &Arc<Node>) -> anyhow::Result<()> {
+    node.topology.configure_healing(config.repair.healing());
+    node.publish_s3_address(config.s3.listen);
+    node.topology.set_split_size(config.index.split_size);
+    node.start_packing(config.packing.settings());
+    node.start_notifier(config);
+    node.start_key_expiry();
+    node.start_importer();
+    if let Some(vault) = VaultClient::of(&config.vault, node)? {
+        node.workers.start([vault.watcher()]);
+        node.catalog.rely_on_keeper(vault);
+    }
+super::sites::start(node);
+super::deliveries::start(node);
+Ok(())
+}
+
+
+/// The services of a node that has no listeners. Clones share their state.
+#[derive(Clone)]
+pub struct Services { node: Arc<Node>, port: S3Port }
+
+impl Services {
+/// Starts the background jobs and the frontends, which reach other systems through `connector`.
+///
+/// # Errors
+/// Returns an error if the configuration is invalid or the node already has a connector.
+pub fn start(node: &Arc<Node>, config: &Config, connector: Arc<dyn Connector>) -> anyhow::Result<Self> {
+anyhow::ensure!(node.connector.set(connector).is_ok(), "the services are already running");
+start_background_work(config, node)?;
+let federation = super::federation::start(config, node)?;
+let health = Arc::new(RegistryHealth(Arc::clone(node)));
+let settings = (config, &Extensions::default(), &Limits::default());
+Ok(Self { node: Arc::clone(node), port: S3Port::new(node, settings, health, federation) })
+}
+
+/// Handles a request to the S3 port.
+pub async fn handle_s3(self, request: Request<OutboundBody>) -> Response<OutboundBody> {
+Box::pin(self.port.handle(request.map(Body::new))).await.map(boxed_body)
+}
+
+/// Handles a request to the key-value port.
+pub async fn handle_kv(self, request: Request<OutboundBody>) -> Response<OutboundBody> {
+Box::pin(self.port.frontends.handle_kv(request.map(Body::new))).await.map(boxed_body)
+}
+
+/// Returns the node.
+#[must_use]
+pub const fn node(&self) -> &Arc<Node> { &self.node }
+
+/// Returns the replicator of buckets.
+#[must_use]
+pub fn replicator(&self) -> Option<&Arc<Replicator>> { self.node.replicator.get() }
+
+/// Returns the importer of buckets.
+#[must_use]
+pub fn importer(&self) -> Option<&Arc<Importer>> { self.node.importer.get() }
+}
+
+/// The health checks of a node without an admin backend, which consider only the registry.
+struct RegistryHealth(Arc<Node>);
+
+#[async_trait]
+impl Health for RegistryHealth {
+fn is_ready(&self) -> bool { self.0.registry().unready().is_none() }
+
+async fn is_cluster_fit(&self) -> bool { self.is_ready() }
+}
