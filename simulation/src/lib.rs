@@ -31,6 +31,7 @@ pub mod power;
 pub mod recording;
 pub mod scenario;
 pub mod shrink;
+pub mod sites;
 pub mod tasks;
 pub mod trace;
 pub mod world;

@@ -1,6 +1,7 @@
 //! Simulated cluster: production nodes that run on simulated dependencies. The disks of a machine
 //! persist across node restarts.
 
+mod cold_copy;
 mod disks;
 mod fault_injection;
 mod membership;
@@ -35,6 +36,8 @@ use crate::trace::Event;
 use crate::world::{SimNode, World};
 
 use membership::MemberTracker;
+
+pub use cold_copy::ColdCopy;
 
 #[doc(hidden)]
 pub use crate::aliases::cluster::*;

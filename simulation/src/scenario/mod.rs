@@ -17,6 +17,7 @@ mod plan;
 pub mod ranges;
 pub mod register;
 pub mod set;
+pub mod sites;
 pub mod sloppy;
 pub mod strong;
 pub mod tombstones;
@@ -224,6 +225,7 @@ pub const ALL: &[Scenario] = &[
         draw: ranges::generate_plan,
         run: ranges::run,
     },
+Scenario { name: "sites", about: "whole sites combine random features while operators switch, fail over and restore", draw: sites::generate_plan, run: sites::run, },
 ];
 
 /// Looks up a scenario by name.

@@ -1,0 +1,59 @@
+//! The features that a seed combines.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_registry::Versioning;
+
+use crate::entropy::Seed;
+use crate::faults::pick;
+
+/// The length of a day in lifecycle rules.
+pub(super) const DAY: Duration = Duration::from_secs(5);
+/// The age at which a current object expires, in days.
+pub(super) const EXPIRY_DAYS: u32 = 6;
+/// The prefix of the keys that the lifecycle rule selects.
+pub(super) const EXPIRING: &str = "tmp/";
+
+/// A feature that a run may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Feature {
+Active, Appends, Backup, Encryption, Events, Import, Lifecycle, Locks, Multipart, Packing,
+/// The backup is unversioned although its source is versioned, so it receives plain requests.
+PlainBackup,
+Tags,
+/// A tenant owns the usual names of the conflict buckets.
+TakenNames,
+}
+
+/// The configuration of one run.
+#[derive(Clone, Debug)]
+pub(super) struct Features { pub(super) sites: usize, pub(super) versioning: Versioning, enabled: BTreeSet<Feature> }
+
+impl Features {
+pub(super) fn draw(seed: Seed) -> Self {
+use Versioning::{Enabled, Never, Suspended};
+let sites = pick(seed.of("sites"), &[1, 2, 2, 2, 2, 2, 3, 3, 3]);
+let versioning = pick(seed.of("versioning"), &[Never, Never, Never, Enabled, Enabled, Enabled, Suspended]);
+let candidates = [
+(Feature::Active, versioning != Suspended), (Feature::Appends, versioning == Never), (Feature::Backup, versioning != Suspended),
+(Feature::Encryption, true), (Feature::Events, true), (Feature::Import, true), (Feature::Lifecycle, true), (Feature::Locks, versioning == Enabled),
+(Feature::Multipart, true), (Feature::Packing, true), (Feature::PlainBackup, versioning == Enabled), (Feature::Tags, true), (Feature::TakenNames, true),
+];
+let possible = candidates.into_iter().filter_map(|(it, is_possible)| is_possible.then_some(it));
+let enabled = possible.filter(|it| seed.of(&format!("{it:?}")).happens(500)).collect();
+Self { sites, versioning, enabled }
+}
+
+pub(super) fn has(&self, feature: Feature) -> bool { self.enabled.contains(&feature) }
+
+/// Returns whether the lifecycle rule applies to `key`.
+pub(super) fn expires(&self, key: &str) -> bool { self.has(Feature::Lifecycle) && key.starts_with(EXPIRING) }
+
+/// Returns whether every write adds a version.
+pub(super) fn keeps_versions(&self) -> bool { self.versioning == Versioning::Enabled }
+
+/// Returns whether the backup receives permanent deletions of versions. A locked replica would
+/// reject them.
+pub(super) fn replicates_version_deletions(&self) -> bool { !self.has(Feature::Locks) }
+}
