@@ -32,6 +32,9 @@ pub(super) const SCAN_WAIT: Duration = Duration::from_millis(1500);
 /// Timeout for a peer's response.
 const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The interval at which a waiting request checks that its peer is still up.
+const LIVENESS_INTERVAL: Duration = Duration::from_millis(200);
+
 /// Time for which a gathered result is reused for unauthenticated health probes.
 const CACHE_TTL: Duration = Duration::from_secs(2);
 
@@ -197,7 +200,15 @@ impl ObjectMonitor {
         let transport = &**self.catalog.coordinator().transport();
         let deadline = deadline_in(self.clock(), PEER_TIMEOUT);
         let service = (peer, OBJECT_HEALTH_SERVICE);
-        let response = call_large(transport, self.clock(), service, message, deadline).await;
+        let mut call = Box::pin(call_large(transport, self.clock(), service, message, deadline));
+// A status request must not wait out the timeout of a node whose failure it could report.
+let response = loop {
+let check = deadline_in(self.clock(), LIVENESS_INTERVAL);
+match timeout_at(self.clock(), check, &mut call).await {
+Some(response) => break response,
+None if self.catalog.coordinator().peers().liveness(peer) == Liveness::Up => {}
+None => return None,
+} };
         let response = response
             .inspect_err(|error| log::debug!(%peer, %error, "object health request failed"));
         decode_message(&response.ok()?.body).ok()
