@@ -4,6 +4,7 @@
 //! - *The disk is busy, or client requests are waiting.* Steps are small, and the pause between
 //!   them grows with the backlog.
 //! - *The disk is nearly full.* The threshold of dead bytes for compacting a segment is lowered.
+//! - *Segments stay less than half dead.* The threshold is also lowered once a node is quiet.
 //! - *A chunk that must be moved is corrupt.* Its segment is retained, and the extent is queued for
 //!   repair.
 
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use quorate_base::env::{NextStep, Step, Worker, blocking, log};
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, blocking, log};
 use quorate_store::{CompactionLimits, CompactionStep, DiskSpace, SegmentLog, StoreError};
 
 use super::context::BlobContext;
@@ -35,15 +36,21 @@ const URGENT_PERCENT: u64 = 50;
 /// Minimum percentage of dead bytes for compacting a segment when space is low.
 const LOW_SPACE_DEAD_PERCENT: u8 = 15;
 
+/// The time without writes or deletions after which `LOW_SPACE_DEAD_PERCENT` applies too. Waiting
+/// longer would not make the copies cheaper, because the segments no longer gain dead bytes.
+const QUIET_PERIOD: Duration = Duration::from_secs(120);
+
 /// The worker state that schedules compaction of this node's segment logs.
 pub(super) struct Compactor {
     context: Arc<BlobContext>,
     registrar: ExtentRegistrar,
+/// The node's live bytes, and the time since which that number has not changed.
+live: Option<(u64, Monotonic)>,
 }
 
 impl Compactor {
     pub(super) fn new(context: &Arc<BlobContext>, registrar: &ExtentRegistrar) -> Self {
-        Self { context: Arc::clone(context), registrar: registrar.clone() }
+        Self { context: Arc::clone(context), registrar: registrar.clone(), live: None }
     }
 
     /// Returns the compaction worker.
@@ -52,8 +59,12 @@ impl Compactor {
         Worker::new("compaction", NextStep::now(), self, step)
     }
 
-    /// Runs one compaction step on each disk.
-    async fn compact_next(&self) -> Option<NextStep> {
+    fn now(&self) -> Monotonic { self.context.coordinator.context().clock.monotonic() }
+
+/// Runs one compaction step on each disk.
+    async fn compact_next(&mut self) -> Option<NextStep> {
+let live = self.context.segments.logs().iter().map(|log| log.figures().live_bytes).sum();
+self.live = self.live.filter(|(bytes, _)| *bytes == live).or(Some((live, self.now())));
         let (mut pause, mut outcome) = (IDLE_INTERVAL, Ok(()));
         for log in self.context.segments.logs() {
             match self.compact_once(&log).await {
@@ -77,7 +88,7 @@ impl Compactor {
     async fn compact_once(&self, log: &SegmentLog) -> Result<Duration, StoreError> {
         let mut limits = CompactionLimits::default();
         let used = used_percent(log.space().await?);
-        if used >= LOW_SPACE_PERCENT
+        if used >= LOW_SPACE_PERCENT || self.live.is_some_and(|(_, since)| self.now().since(since) >= QUIET_PERIOD)
             || (used >= URGENT_PERCENT && self.context.segments.is_reclaim_urgent())
         {
             limits.dead_percent_min = LOW_SPACE_DEAD_PERCENT;
