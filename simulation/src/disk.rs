@@ -131,10 +131,12 @@ impl SimDisk {
     }
 
     /// Returns an independent copy of this disk.
-#[must_use]
-pub fn duplicate(&self, power: Power) -> Self { Self { state: Arc::new(Mutex::new(self.state.lock().clone())), power } }
+    #[must_use]
+    pub fn duplicate(&self, power: Power) -> Self {
+        Self { state: Arc::new(Mutex::new(self.state.lock().clone())), power }
+    }
 
-/// Limits the total size of all files to `bytes`.
+    /// Limits the total size of all files to `bytes`.
     pub fn set_capacity(&self, bytes: u64) {
         self.state.lock().capacity = bytes;
     }

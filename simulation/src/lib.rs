@@ -14,6 +14,7 @@
 mod aliases;
 
 pub mod body;
+pub mod bugs;
 pub mod chunks;
 pub mod clock;
 pub mod cluster;

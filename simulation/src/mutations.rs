@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::Context;
 use quorate_base::env::mutation::Mutation;
 
+use crate::bugs::Bug;
 use crate::entropy::Seed;
 use crate::scenario::{self, Plan, Report, RunOptions, Scenario};
 use crate::trace::TextLog;
@@ -938,14 +939,14 @@ pub const TABLE: &[Entry] = &[
 #[must_use]
 pub fn list() -> String {
     let mut text = String::new();
-    for Entry { mutation, finder: detector, says: symptom, .. } in TABLE {
+    for Bug { name, about, detector, symptom, .. } in crate::bugs::all() {
         let by = match detector {
             Detector::Seeds(SeedRange { scenario, first, last, seconds }) => {
                 format!("scenario {scenario}, seeds {first} to {last}, {seconds} s")
             }
             Detector::Test(TestName { target, name }) => format!("test {target}: {name}"),
         };
-        let (name, about) = (mutation.name(), mutation.about());
+
         let _infallible =
             writeln!(text, "{name}: {about}\n    found by {by}\n    reported as {symptom}");
     }
@@ -986,9 +987,10 @@ pub fn run_plan(
     (seed, plan): (Seed, &Plan),
     options: RunOptions,
 ) -> anyhow::Result<Report> {
-    plant(mutation)?;
+    // Without a mutation, a bug from `QUORATE_PLANT` or from the caller stays active.
+    mutation.map_or(Ok(()), |it| plant(Some(it.name())))?;
     let result = std::panic::catch_unwind(AssertUnwindSafe(|| (scenario.run)(seed, plan, options)));
-    plant(None).or_else(|error| if mutation.is_none() { Ok(()) } else { Err(error) })?;
+    mutation.map_or(Ok(()), |_| plant(None))?;
     match result {
         Ok(report) => report,
         Err(_) => anyhow::bail!("seed {} of {} panicked", seed.0, scenario.name),
@@ -996,13 +998,13 @@ pub fn run_plan(
 }
 
 #[cfg(feature = "mutations")]
-fn plant(mutation: Option<Mutation>) -> anyhow::Result<()> {
-    quorate_base::env::mutation::plant(mutation);
+fn plant(mutation: Option<&'static str>) -> anyhow::Result<()> {
+    quorate_base::env::mutation::plant_bug(mutation);
     Ok(())
 }
 
 #[cfg(not(feature = "mutations"))]
-fn plant(mutation: Option<Mutation>) -> anyhow::Result<()> {
+fn plant(mutation: Option<&'static str>) -> anyhow::Result<()> {
     match mutation {
         None => Ok(()),
         Some(_) => anyhow::bail!("build with --features mutations to plant bugs"),
@@ -1015,16 +1017,24 @@ fn plant(mutation: Option<Mutation>) -> anyhow::Result<()> {
 /// # Errors
 /// Returns an error if the binary was built without planted bugs or the scenario does not exist.
 pub fn evaluate(mutation: Mutation, trial: Trial) -> anyhow::Result<Verdict> {
-    plant(Some(mutation))?;
+    evaluate_bug(mutation.name(), trial)
+}
+
+/// Works like [`evaluate`] for any bug of [`crate::bugs::all`].
+///
+/// # Errors
+/// Returns the errors of [`evaluate`].
+pub fn evaluate_bug(name: &'static str, trial: Trial) -> anyhow::Result<Verdict> {
     let scenario = scenario_of(trial.scenario)?;
     let span = Duration::from_secs(trial.seconds);
     let options = RunOptions { span, text: TextLog::Off };
-    let run = |mutation| first_failure(run_with(mutation, scenario, Seed(trial.seed), options));
-    Ok(match (run(Some(mutation)), run(None)) {
-        (None, _) => Verdict::Survived,
-        (Some(_), Some(other)) => Verdict::Unclean(other),
-        (Some(failure), None) => Verdict::Caught(failure),
-    })
+    let run = |bug| {
+        plant(bug)?;
+        let failure = first_failure(run_with(None, scenario, Seed(trial.seed), options));
+        plant(None).map(|()| failure)
+    };
+    let Some(failure) = run(Some(name))? else { return Ok(Verdict::Survived) };
+    Ok(run(None)?.map_or(Verdict::Caught(failure), Verdict::Unclean))
 }
 
 /// Returns the first line of the run's first violation or error.

@@ -44,8 +44,8 @@ const QUIET_PERIOD: Duration = Duration::from_secs(120);
 pub(super) struct Compactor {
     context: Arc<BlobContext>,
     registrar: ExtentRegistrar,
-/// The node's live bytes, and the time since which that number has not changed.
-live: Option<(u64, Monotonic)>,
+    /// The node's live bytes, and the time since which that number has not changed.
+    live: Option<(u64, Monotonic)>,
 }
 
 impl Compactor {
@@ -59,12 +59,14 @@ impl Compactor {
         Worker::new("compaction", NextStep::now(), self, step)
     }
 
-    fn now(&self) -> Monotonic { self.context.coordinator.context().clock.monotonic() }
+    fn now(&self) -> Monotonic {
+        self.context.coordinator.context().clock.monotonic()
+    }
 
-/// Runs one compaction step on each disk.
+    /// Runs one compaction step on each disk.
     async fn compact_next(&mut self) -> Option<NextStep> {
-let live = self.context.segments.logs().iter().map(|log| log.figures().live_bytes).sum();
-self.live = self.live.filter(|(bytes, _)| *bytes == live).or(Some((live, self.now())));
+        let live = self.context.segments.logs().iter().map(|log| log.figures().live_bytes).sum();
+        self.live = self.live.filter(|(bytes, _)| *bytes == live).or(Some((live, self.now())));
         let (mut pause, mut outcome) = (IDLE_INTERVAL, Ok(()));
         for log in self.context.segments.logs() {
             match self.compact_once(&log).await {
@@ -88,7 +90,8 @@ self.live = self.live.filter(|(bytes, _)| *bytes == live).or(Some((live, self.no
     async fn compact_once(&self, log: &SegmentLog) -> Result<Duration, StoreError> {
         let mut limits = CompactionLimits::default();
         let used = used_percent(log.space().await?);
-        if used >= LOW_SPACE_PERCENT || self.live.is_some_and(|(_, since)| self.now().since(since) >= QUIET_PERIOD)
+        if used >= LOW_SPACE_PERCENT
+            || self.live.is_some_and(|(_, since)| self.now().since(since) >= QUIET_PERIOD)
             || (used >= URGENT_PERCENT && self.context.segments.is_reclaim_urgent())
         {
             limits.dead_percent_min = LOW_SPACE_DEAD_PERCENT;

@@ -43,9 +43,9 @@ pub(super) fn start(node: &Arc<Node>) {
     if let Some(notifier) = node.notifier.get() {
         deliveries.0.insert(Purpose::Notification, Arc::new(notifier.clone()));
     }
-    let replicator = node.replicator.get_or_init(|| {
-        Arc::new(Replicator::new(node.catalog.clone(), node.connector()))
-    });
+    let replicator = node
+        .replicator
+        .get_or_init(|| Arc::new(Replicator::new(node.catalog.clone(), node.connector())));
     deliveries.0.insert(Purpose::Replication, Arc::clone(replicator) as Arc<dyn Delivery>);
     node.workers.start([backfill_worker(node.catalog.clone())]);
     deliveries.0.insert(Purpose::Site, Arc::clone(node.placements()) as Arc<dyn Delivery>);

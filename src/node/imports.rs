@@ -9,9 +9,8 @@ use super::start::Node;
 impl Node {
     /// Creates the importer and starts its scans. Call this before the listeners open.
     pub(super) fn start_importer(&self) {
-        let importer = self.importer.get_or_init(|| {
-            Importer::new(self.catalog.clone(), self.connector())
-        });
+        let importer =
+            self.importer.get_or_init(|| Importer::new(self.catalog.clone(), self.connector()));
         self.workers.start([importer.worker()]);
     }
 

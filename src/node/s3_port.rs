@@ -9,20 +9,20 @@ use axum::body::Body;
 use http::{Request, Response};
 
 use quorate_access::iam_api::{IamConfig, IamFrontend, reject_s3_control};
-use quorate_admin::minio_admin::MinioAdminFrontend;
-use quorate_api::s3::{ConsolePorts, Health, S3Config, S3Frontend};
-use quorate_network::client::outbound::boxed_body;
 use quorate_access::identity_providers::Federation;
+use quorate_admin::minio_admin::MinioAdminFrontend;
 use quorate_api::kv::{KvConfig, KvFrontend};
+use quorate_api::s3::{ConsolePorts, Health, S3Config, S3Frontend};
 use quorate_base::env::Clock;
 use quorate_cluster::membership::AgreedClock;
+use quorate_network::client::outbound::boxed_body;
 use quorate_network::http::Limits;
 use quorate_sync::sites::Sites;
 
-use super::start::Node;
-use super::sizes::max_concurrent_bodies;
 use super::config::{Config, Extensions};
 use super::placements::SiteFrontends;
+use super::sizes::max_concurrent_bodies;
+use super::start::Node;
 
 /// The frontends that share the S3 port. Clones are cheap and share their state.
 #[derive(Clone)]
@@ -40,56 +40,65 @@ pub(super) struct S3Port {
 }
 
 impl S3Port {
-/// Creates the frontends of `node`, including the key-value frontend.
-pub(super) fn new(node: &Arc<Node>, (config, extensions, limits): (&Config, &Extensions, &Limits), health: Arc<dyn Health>, federation: Arc<Federation>) -> Self {
-    let entropy = &node.environment().entropy;
-    let clock: Arc<dyn Clock> = Arc::new(AgreedClock {
-        own: Arc::clone(&node.environment().clock),
-        peers: Arc::clone(&node.coordinator.context().clocks),
-    });
-    let frontend = S3Frontend::new(
-        node.catalog.clone(),
-        S3Config {
-            region: config.s3.region.clone(),
-            root_domains: config.s3.root_domains.clone(),
-            health,
-            console: ConsolePorts { admin: config.admin.listen, tls: config.console.tls_listen },
-            default_level: config.s3.default_level,
-            clock: Arc::clone(&clock),
-            entropy: Arc::clone(entropy),
-            requests_max: limits.requests_max,
-            bodies_max: max_concurrent_bodies(config),
-        },
-    )
-    .with_ignored_headers(extensions.s3.ignored_headers.clone())
-    .with_notifier(node.notifier.get().cloned())
-    .with_watch_hub(node.watch_hub.clone());
-    let rate_limiter = frontend.rate_limiter();
-    let iam = IamFrontend::new(
-        node.registry().clone(),
-        IamConfig {
-            federation,
-            root_domains: config.s3.root_domains.clone(),
-            clock: Arc::clone(&clock),
-            entropy: Arc::clone(entropy),
-        },
-    );
-    let minio_admin = super::minio_admin::frontend(config, node, &clock);
-    let kv = KvFrontend::new(
-        node.catalog.clone(),
-        KvConfig {
-            region: config.s3.region.clone(),
-            root_domains: config.s3.root_domains.clone(),
-            clock: Arc::clone(&clock),
-            entropy: Arc::clone(entropy),
-        },
-    )
-    .with_rate_limiter(rate_limiter)
-    .with_settings(limits, config.s3.default_level)
-    .with_watch_hub(node.watch_hub.clone());
-    let frontends = SiteFrontends::new(node, frontend.clone(), kv);
-    let sites = node.sites().clone();
-Self { s3: frontend, iam, minio_admin, sites, frontends }}
+    /// Creates the frontends of `node`, including the key-value frontend.
+    pub(super) fn new(
+        node: &Arc<Node>,
+        (config, extensions, limits): (&Config, &Extensions, &Limits),
+        health: Arc<dyn Health>,
+        federation: Arc<Federation>,
+    ) -> Self {
+        let entropy = &node.environment().entropy;
+        let clock: Arc<dyn Clock> = Arc::new(AgreedClock {
+            own: Arc::clone(&node.environment().clock),
+            peers: Arc::clone(&node.coordinator.context().clocks),
+        });
+        let frontend = S3Frontend::new(
+            node.catalog.clone(),
+            S3Config {
+                region: config.s3.region.clone(),
+                root_domains: config.s3.root_domains.clone(),
+                health,
+                console: ConsolePorts {
+                    admin: config.admin.listen,
+                    tls: config.console.tls_listen,
+                },
+                default_level: config.s3.default_level,
+                clock: Arc::clone(&clock),
+                entropy: Arc::clone(entropy),
+                requests_max: limits.requests_max,
+                bodies_max: max_concurrent_bodies(config),
+            },
+        )
+        .with_ignored_headers(extensions.s3.ignored_headers.clone())
+        .with_notifier(node.notifier.get().cloned())
+        .with_watch_hub(node.watch_hub.clone());
+        let rate_limiter = frontend.rate_limiter();
+        let iam = IamFrontend::new(
+            node.registry().clone(),
+            IamConfig {
+                federation,
+                root_domains: config.s3.root_domains.clone(),
+                clock: Arc::clone(&clock),
+                entropy: Arc::clone(entropy),
+            },
+        );
+        let minio_admin = super::minio_admin::frontend(config, node, &clock);
+        let kv = KvFrontend::new(
+            node.catalog.clone(),
+            KvConfig {
+                region: config.s3.region.clone(),
+                root_domains: config.s3.root_domains.clone(),
+                clock: Arc::clone(&clock),
+                entropy: Arc::clone(entropy),
+            },
+        )
+        .with_rate_limiter(rate_limiter)
+        .with_settings(limits, config.s3.default_level)
+        .with_watch_hub(node.watch_hub.clone());
+        let frontends = SiteFrontends::new(node, frontend.clone(), kv);
+        let sites = node.sites().clone();
+        Self { s3: frontend, iam, minio_admin, sites, frontends }
+    }
 
     /// Handles one request with the frontend that recognizes it.
     pub(super) async fn handle(self, request: Request<Body>) -> Response<Body> {

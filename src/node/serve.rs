@@ -32,8 +32,6 @@ use quorate_store::{
     RocksMeta, max_connections_for_limit, max_peer_connections, raise_descriptor_limit,
 };
 
-use super::sizes::max_concurrent_bodies;
-use super::services::start_background_work;
 use super::addresses::resolve_addresses;
 use super::admin::control::AdminBackend;
 use super::admin::traffic::TrafficHistory;
@@ -51,9 +49,10 @@ use super::provisioning::ProvisioningTask;
 use super::rejoin::{EmptyDirectory, ProcessEnvironment, adopt_identity, find_former_member};
 use super::s3_port::S3Port;
 use super::secrets::Secrets;
+use super::services::start_background_work;
 use super::sizes;
+use super::sizes::max_concurrent_bodies;
 use super::start::{Node, NodeEnvironment, NodeSettings, StoredState};
-
 
 /// Time that in-flight requests get to finish during shutdown.
 const STOP_GRACE: Duration = Duration::from_secs(10);
@@ -380,8 +379,6 @@ async fn join_gossip(
     Ok((transport, gossip))
 }
 
-
-
 fn settings(config: &Config, secrets: &Secrets) -> NodeSettings {
     NodeSettings {
         name: config.node.name.clone(),
@@ -497,9 +494,9 @@ async fn open_client_ports(
     certificate: Option<&Tls>,
 ) -> anyhow::Result<(Api, Api)> {
     let proxies = Proxies::new(&config.s3.trusted_proxies);
-let port = S3Port::new(node, (config, extensions, &listeners.limits), health, federation);
-super::websites::listen(listeners, config, (&**node, port.s3.clone()), certificate).await?;
-let frontends = Arc::clone(&port.frontends);
+    let port = S3Port::new(node, (config, extensions, &listeners.limits), health, federation);
+    super::websites::listen(listeners, config, (&**node, port.s3.clone()), certificate).await?;
+    let frontends = Arc::clone(&port.frontends);
     let s3 = proxies.unveil(move |request| port.clone().handle(request));
     listeners.open("s3", config.s3.listen, None, s3.clone()).await?;
     if let (Some(address), Some(tls)) = (config.s3.tls_listen, certificate) {

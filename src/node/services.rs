@@ -19,10 +19,14 @@ use super::start::Node;
 use super::vault::VaultClient;
 
 impl Node {
-/// Returns the source of the HTTP clients for targets, origins and other sites.
-pub(super) fn connector(&self) -> Arc<dyn Connector> {
-Arc::clone(self.connector.get_or_init(|| Arc::new(HyperConnector::new(Arc::clone(&self.environment().clock)))))
-}
+    /// Returns the source of the HTTP clients for targets, origins and other sites.
+    pub(super) fn connector(&self) -> Arc<dyn Connector> {
+        Arc::clone(
+            self.connector.get_or_init(|| {
+                Arc::new(HyperConnector::new(Arc::clone(&self.environment().clock)))
+            }),
+        )
+    }
 }
 
 /// Applies the settings for healing and range splits, and starts the background jobs that depend on
@@ -39,51 +43,63 @@ pub(super) fn start_background_work(config: &Config, node: &Arc<Node>) -> anyhow
         node.workers.start([vault.watcher()]);
         node.catalog.rely_on_keeper(vault);
     }
-super::sites::start(node);
-super::deliveries::start(node);
-Ok(())
+    super::sites::start(node);
+    super::deliveries::start(node);
+    Ok(())
 }
-
 
 /// The services of a node that has no listeners. Clones share their state.
 #[derive(Clone)]
-pub struct Services { node: Arc<Node>, port: S3Port }
+pub struct Services {
+    node: Arc<Node>,
+    port: S3Port,
+}
 
 impl Services {
-/// Starts the background jobs and the frontends, which reach other systems through `connector`.
-///
-/// # Errors
-/// Returns an error if the configuration is invalid or the node already has a connector.
-pub fn start(node: &Arc<Node>, config: &Config, connector: Arc<dyn Connector>) -> anyhow::Result<Self> {
-anyhow::ensure!(node.connector.set(connector).is_ok(), "the services are already running");
-start_background_work(config, node)?;
-let federation = super::federation::start(config, node)?;
-let health = Arc::new(RegistryHealth(Arc::clone(node)));
-let settings = (config, &Extensions::default(), &Limits::default());
-Ok(Self { node: Arc::clone(node), port: S3Port::new(node, settings, health, federation) })
-}
+    /// Starts the background jobs and the frontends, which reach other systems through `connector`.
+    ///
+    /// # Errors
+    /// Returns an error if the configuration is invalid or the node already has a connector.
+    pub fn start(
+        node: &Arc<Node>,
+        config: &Config,
+        connector: Arc<dyn Connector>,
+    ) -> anyhow::Result<Self> {
+        anyhow::ensure!(node.connector.set(connector).is_ok(), "the services are already running");
+        start_background_work(config, node)?;
+        let federation = super::federation::start(config, node)?;
+        let health = Arc::new(RegistryHealth(Arc::clone(node)));
+        let settings = (config, &Extensions::default(), &Limits::default());
+        Ok(Self { node: Arc::clone(node), port: S3Port::new(node, settings, health, federation) })
+    }
 
-/// Handles a request to the S3 port.
-pub async fn handle_s3(self, request: Request<OutboundBody>) -> Response<OutboundBody> {
-Box::pin(self.port.handle(request.map(Body::new))).await.map(boxed_body)
-}
+    /// Handles a request to the S3 port.
+    pub async fn handle_s3(self, request: Request<OutboundBody>) -> Response<OutboundBody> {
+        Box::pin(self.port.handle(request.map(Body::new))).await.map(boxed_body)
+    }
 
-/// Handles a request to the key-value port.
-pub async fn handle_kv(self, request: Request<OutboundBody>) -> Response<OutboundBody> {
-Box::pin(self.port.frontends.handle_kv(request.map(Body::new))).await.map(boxed_body)
-}
+    /// Handles a request to the key-value port.
+    pub async fn handle_kv(self, request: Request<OutboundBody>) -> Response<OutboundBody> {
+        Box::pin(self.port.frontends.handle_kv(request.map(Body::new))).await.map(boxed_body)
+    }
 
-/// Returns the node.
-#[must_use]
-pub const fn node(&self) -> &Arc<Node> { &self.node }
+    /// Returns the node.
+    #[must_use]
+    pub const fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
 
-/// Returns the replicator of buckets.
-#[must_use]
-pub fn replicator(&self) -> Option<&Arc<Replicator>> { self.node.replicator.get() }
+    /// Returns the replicator of buckets.
+    #[must_use]
+    pub fn replicator(&self) -> Option<&Arc<Replicator>> {
+        self.node.replicator.get()
+    }
 
-/// Returns the importer of buckets.
-#[must_use]
-pub fn importer(&self) -> Option<&Arc<Importer>> { self.node.importer.get() }
+    /// Returns the importer of buckets.
+    #[must_use]
+    pub fn importer(&self) -> Option<&Arc<Importer>> {
+        self.node.importer.get()
+    }
 }
 
 /// The health checks of a node without an admin backend, which consider only the registry.
@@ -91,7 +107,11 @@ struct RegistryHealth(Arc<Node>);
 
 #[async_trait]
 impl Health for RegistryHealth {
-fn is_ready(&self) -> bool { self.0.registry().unready().is_none() }
+    fn is_ready(&self) -> bool {
+        self.0.registry().unready().is_none()
+    }
 
-async fn is_cluster_fit(&self) -> bool { self.is_ready() }
+    async fn is_cluster_fit(&self) -> bool {
+        self.is_ready()
+    }
 }

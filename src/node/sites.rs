@@ -9,9 +9,7 @@ use super::start::Node;
 impl Node {
     /// Returns the handle on the sites. The first call connects it to the registry.
     pub fn sites(&self) -> &Sites {
-        self.sites.get_or_init(|| {
-            Sites::new(self.catalog.clone(), self.connector())
-        })
+        self.sites.get_or_init(|| Sites::new(self.catalog.clone(), self.connector()))
     }
 }
 

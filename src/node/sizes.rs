@@ -47,9 +47,11 @@ fn fit_to_disk(configured: ByteCount, limit: u64, minimum: ByteCount) -> ByteCou
 
 /// Returns the number of uploads that fit into `limits.body_bytes`.
 pub(super) fn max_concurrent_bodies(config: &Config) -> usize {
-/// Approximate upper bound on the memory of one upload: its queued chunks and read buffers.
-const BYTES_PER_BODY: u64 = 2 << 20;
-let bodies = (config.limits.body_bytes.0 / BYTES_PER_BODY).max(1); usize::try_from(bodies).unwrap_or(usize::MAX) }
+    /// Approximate upper bound on the memory of one upload: its queued chunks and read buffers.
+    const BYTES_PER_BODY: u64 = 2 << 20;
+    let bodies = (config.limits.body_bytes.0 / BYTES_PER_BODY).max(1);
+    usize::try_from(bodies).unwrap_or(usize::MAX)
+}
 
 #[cfg(test)]
 mod tests {

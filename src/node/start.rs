@@ -238,8 +238,8 @@ pub struct Node {
     /// The TLS certificate, which is set once the HTTPS listeners are open.
     pub(super) certificate: OnceLock<Tls>,
     /// The source of outbound HTTP clients, which [`Node::connector`] returns.
-pub(super) connector: OnceLock<Arc<dyn quorate_network::client::outbound::Connector>>,
-/// The sender of event notifications, which is set before the dispatcher starts.
+    pub(super) connector: OnceLock<Arc<dyn quorate_network::client::outbound::Connector>>,
+    /// The sender of event notifications, which is set before the dispatcher starts.
     pub(super) notifier: OnceLock<quorate_sync::events::Notifier>,
     /// The sites, which [`Node::sites`] creates.
     pub(super) sites: OnceLock<quorate_sync::sites::Sites>,
@@ -338,7 +338,8 @@ impl Node {
             seams: environment,
             settings,
             certificate: OnceLock::new(),
-            connector: OnceLock::new(),notifier: OnceLock::new(),
+            connector: OnceLock::new(),
+            notifier: OnceLock::new(),
             importer: OnceLock::new(),
             sites: OnceLock::new(),
             placements: OnceLock::new(),

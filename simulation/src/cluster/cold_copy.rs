@@ -12,25 +12,32 @@ use crate::power::Power;
 pub struct ColdCopy(BTreeMap<NodeId, Machine>);
 
 impl Cluster {
-/// Stops all nodes and copies their disks.
-#[must_use]
-pub fn cold_copy(&self) -> ColdCopy {
-self.world.nodes().into_iter().for_each(|node| self.crash(node));
-ColdCopy(self.machines.lock().iter().map(|(node, it)| (*node, it.duplicate())).collect())
-}
+    /// Stops all nodes and copies their disks.
+    #[must_use]
+    pub fn cold_copy(&self) -> ColdCopy {
+        self.world.nodes().into_iter().for_each(|node| self.crash(node));
+        ColdCopy(self.machines.lock().iter().map(|(node, it)| (*node, it.duplicate())).collect())
+    }
 
-/// Stops all nodes and replaces their disks with a copy.
-pub fn restore(&self, copy: ColdCopy) {
-self.world.nodes().into_iter().for_each(|node| self.crash(node));
-*self.machines.lock() = copy.0;
-}
+    /// Stops all nodes and replaces their disks with a copy.
+    pub fn restore(&self, copy: ColdCopy) {
+        self.world.nodes().into_iter().for_each(|node| self.crash(node));
+        *self.machines.lock() = copy.0;
+    }
 }
 
 impl Machine {
-fn duplicate(&self) -> Self {
-let power = Power::steady();
-Self { disk: self.disk.duplicate(power.clone()), segments: self.segments.duplicate(power.clone()),
-extra_disks: self.extra_disks.after(|_, disk| disk.duplicate(power.clone())),
-meta: MemMeta::holding(self.meta.rows(), power.clone()), power, boots: self.boots, failing: false, node: None }
-}
+    fn duplicate(&self) -> Self {
+        let power = Power::steady();
+        Self {
+            disk: self.disk.duplicate(power.clone()),
+            segments: self.segments.duplicate(power.clone()),
+            extra_disks: self.extra_disks.after(|_, disk| disk.duplicate(power.clone())),
+            meta: MemMeta::holding(self.meta.rows(), power.clone()),
+            power,
+            boots: self.boots,
+            failing: false,
+            node: None,
+        }
+    }
 }

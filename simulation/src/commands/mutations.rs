@@ -9,10 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use clap::Args;
-use quorate_base::env::mutation::Mutation;
-use quorate_simulation::mutations::{
-    self, Detector, Entry, SeedRange, TABLE, TestName, Trial, Verdict,
-};
+use quorate_simulation::bugs::{self, Bug};
+use quorate_simulation::mutations::{self, Detector, SeedRange, TestName, Trial, Verdict};
 
 use super::sweep::STACK_BYTES;
 
@@ -64,22 +62,22 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
         print!("{}", mutations::list());
         return Ok(true);
     }
-    let only = arguments.only.as_deref().map(mutations::find).transpose()?;
-    let Some(seeds) = arguments.search else { return verify_all(only, arguments) };
+    let mut selected = bugs::all();
+    selected.retain(|bug| arguments.only.as_ref().is_none_or(|only| only == bug.name));
+    if selected.is_empty() {
+        bail!("no planted bug has this name; run 'mutations --list' to list them");
+    }
+    let Some(seeds) = arguments.search else { return verify_all(selected, arguments) };
     let mut all = true;
-    for &mutation in Mutation::ALL.iter().filter(|m| only.is_none_or(|only| only == **m)) {
-        all &= search(mutation, seeds, arguments)?;
+    for bug in selected {
+        all &= search(bug.name, seeds, arguments)?;
     }
     Ok(all)
 }
 
-/// Runs the checks in `TABLE` in parallel, fastest first.
-fn verify_all(only: Option<Mutation>, arguments: &Arguments) -> anyhow::Result<bool> {
-    let mut entries: Vec<&Entry> = TABLE
-        .iter()
-        .filter(|entry| only.is_none_or(|only| only == entry.mutation))
-        .filter(|entry| !(arguments.no_tests && matches!(entry.finder, Detector::Test(_))))
-        .collect();
+/// Runs the checks of `entries` in parallel, fastest first.
+fn verify_all(mut entries: Vec<Bug>, arguments: &Arguments) -> anyhow::Result<bool> {
+    entries.retain(|entry| !(arguments.no_tests && matches!(entry.detector, Detector::Test(_))));
     entries.sort_by_key(|entry| entry.seconds);
     let started = Instant::now();
     let until = arguments.within.map(|seconds| started + Duration::from_secs(seconds));
@@ -93,7 +91,7 @@ fn verify_all(only: Option<Mutation>, arguments: &Arguments) -> anyhow::Result<b
                 _ => verify(entry),
             };
             let mut results = results.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-            results.push((entry.mutation.name(), found));
+            results.push((entry.name, found));
         }
     };
     thread::scope(|scope| -> anyhow::Result<()> {
@@ -111,7 +109,7 @@ fn verify_all(only: Option<Mutation>, arguments: &Arguments) -> anyhow::Result<b
         }
     }
     let elapsed = started.elapsed().as_secs();
-    println!("\n{found} of {} planted bugs detected in {elapsed} s", Mutation::ALL.len());
+    println!("\n{found} of {} planted bugs detected in {elapsed} s", bugs::all().len());
     if !not_run.is_empty() {
         println!("skipped because of the time limit: {}", not_run.join(", "));
     }
@@ -121,19 +119,19 @@ fn verify_all(only: Option<Mutation>, arguments: &Arguments) -> anyhow::Result<b
     Ok(missed.is_empty() && found > 0)
 }
 
-fn verify(entry: &Entry) -> anyhow::Result<Detection> {
-    match entry.finder {
-        Detector::Seeds(range) => verify_seeds(entry.mutation, range),
-        Detector::Test(test) => verify_test(entry.mutation, test),
+fn verify(entry: &Bug) -> anyhow::Result<Detection> {
+    match entry.detector {
+        Detector::Seeds(range) => verify_seeds(entry.name, range),
+        Detector::Test(test) => verify_test(entry.name, test),
     }
 }
 
 /// Runs seeds until one detects the bug.
-fn verify_seeds(mutation: Mutation, range: SeedRange) -> anyhow::Result<Detection> {
+fn verify_seeds(name: &'static str, range: SeedRange) -> anyhow::Result<Detection> {
     let SeedRange { scenario, first, last, seconds } = range;
-    let (name, started) = (mutation.name(), Instant::now());
+    let started = Instant::now();
     for seed in first..=last {
-        let verdict = mutations::evaluate(mutation, Trial { scenario, seed, seconds })?;
+        let verdict = mutations::evaluate_bug(name, Trial { scenario, seed, seconds })?;
         let elapsed = started.elapsed().as_secs_f64();
         let label = format!("{scenario:<8} {seed:>3}  {elapsed:>6.1} s ");
         match verdict {
@@ -153,8 +151,8 @@ fn verify_seeds(mutation: Mutation, range: SeedRange) -> anyhow::Result<Detectio
 }
 
 /// Checks that a test fails with the bug and passes without it.
-fn verify_test(mutation: Mutation, test: TestName) -> anyhow::Result<Detection> {
-    let (bug, started) = (mutation.name(), Instant::now());
+fn verify_test(bug: &str, test: TestName) -> anyhow::Result<Detection> {
+    let started = Instant::now();
     let failed = run_test(test, Some(bug))?.contains(&format!("test {} ... FAILED", test.path()));
     let passes = run_test(test, None)?.contains(&format!("test {} ... ok", test.path()));
     let elapsed = started.elapsed().as_secs_f64();
@@ -196,8 +194,8 @@ fn run_test(test: TestName, bug: Option<&str>) -> anyhow::Result<String> {
 }
 
 /// Searches for the first seed that detects a bug.
-fn search(mutation: Mutation, seeds: u64, arguments: &Arguments) -> anyhow::Result<bool> {
-    let (name, seconds) = (mutation.name(), arguments.seconds);
+fn search(name: &'static str, seeds: u64, arguments: &Arguments) -> anyhow::Result<bool> {
+    let seconds = arguments.seconds;
     for scenario in super::scenarios(arguments.scenario.as_deref())? {
         if scenario.name == "register" {
             // This scenario runs no production code.
@@ -206,7 +204,7 @@ fn search(mutation: Mutation, seeds: u64, arguments: &Arguments) -> anyhow::Resu
         let started = Instant::now();
         let label = scenario.name;
         for seed in arguments.first..arguments.first + seeds {
-            let verdict = mutations::evaluate(mutation, Trial { scenario: label, seed, seconds })?;
+            let verdict = mutations::evaluate_bug(name, Trial { scenario: label, seed, seconds })?;
             let elapsed = started.elapsed().as_secs_f64();
             match verdict {
                 Verdict::Caught(violation) => {

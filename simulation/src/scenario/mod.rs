@@ -225,7 +225,12 @@ pub const ALL: &[Scenario] = &[
         draw: ranges::generate_plan,
         run: ranges::run,
     },
-Scenario { name: "sites", about: "whole sites combine random features while operators switch, fail over and restore", draw: sites::generate_plan, run: sites::run, },
+    Scenario {
+        name: "sites",
+        about: "whole sites combine random features while operators switch, fail over and restore",
+        draw: sites::generate_plan,
+        run: sites::run,
+    },
 ];
 
 /// Looks up a scenario by name.

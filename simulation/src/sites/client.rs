@@ -22,47 +22,78 @@ pub const REGION: &str = "us-east-1";
 
 /// A client that sends each request once.
 #[derive(Clone)]
-pub struct Client { pub(super) uplink: Uplink, pub(super) clock: Arc<dyn Clock>, pub(super) host: String, pub(super) access_key: String }
+pub struct Client {
+    pub(super) uplink: Uplink,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) host: String,
+    pub(super) access_key: String,
+}
 
 impl Client {
-/// Returns a client with another access key.
-#[must_use]
-pub fn with_key(self, access_key: &str) -> Self { Self { access_key: access_key.to_owned(), ..self } }
+    /// Returns a client with another access key.
+    #[must_use]
+    pub fn with_key(self, access_key: &str) -> Self {
+        Self { access_key: access_key.to_owned(), ..self }
+    }
 
-/// Sends an S3 request.
-///
-/// # Errors
-/// Returns an error if no complete response arrives.
-pub async fn s3(&self, bucket: &str, request: S3Request) -> anyhow::Result<HttpResponse> {
-let endpoint = Endpoint::of(&format!("https://{}", self.host).parse()?).context("the host is invalid")?;
-let credentials = Credentials { access_key_id: self.access_key.clone(), secret_access_key: SECRET_KEY.to_owned(), region: REGION.to_owned() };
-let client = S3Client::new(Arc::new(self.uplink.clone()), Arc::clone(&self.clock), endpoint, bucket, credentials);
-buffered(client.send_unchecked(request).await?).await
-}
+    /// Sends an S3 request.
+    ///
+    /// # Errors
+    /// Returns an error if no complete response arrives.
+    pub async fn s3(&self, bucket: &str, request: S3Request) -> anyhow::Result<HttpResponse> {
+        let endpoint = Endpoint::of(&format!("https://{}", self.host).parse()?)
+            .context("the host is invalid")?;
+        let credentials = Credentials {
+            access_key_id: self.access_key.clone(),
+            secret_access_key: SECRET_KEY.to_owned(),
+            region: REGION.to_owned(),
+        };
+        let client = S3Client::new(
+            Arc::new(self.uplink.clone()),
+            Arc::clone(&self.clock),
+            endpoint,
+            bucket,
+            credentials,
+        );
+        buffered(client.send_unchecked(request).await?).await
+    }
 
-/// Sends an S3 request that must succeed.
-///
-/// # Errors
-/// Returns an error unless the status is 2xx.
-pub async fn s3_ok(&self, bucket: &str, request: S3Request) -> anyhow::Result<HttpResponse> {
-let response = self.s3(bucket, request).await?;
-ensure!(response.status.is_success(), "{}: {:?}", response.status, response.body);
-Ok(response)
-}
+    /// Sends an S3 request that must succeed.
+    ///
+    /// # Errors
+    /// Returns an error unless the status is 2xx.
+    pub async fn s3_ok(&self, bucket: &str, request: S3Request) -> anyhow::Result<HttpResponse> {
+        let response = self.s3(bucket, request).await?;
+        ensure!(response.status.is_success(), "{}: {:?}", response.status, response.body);
+        Ok(response)
+    }
 
-/// Sends a key-value request. `path` starts with the bucket name.
-///
-/// # Errors
-/// Returns an error if no complete response arrives.
-pub async fn kv(&self, (method, path): (Method, &str), headers: &[(&str, &str)], body: &str) -> anyhow::Result<HttpResponse> {
-let mut request = Request::builder().method(method).uri(format!("https://{}:{KV_PORT}/kv/v1/{path}", self.host))
-.header("authorization", format!("Bearer {}:{SECRET_KEY}", self.access_key));
-for (name, value) in headers { request = request.header(*name, *value); }
-buffered(self.uplink.send(request.body(full_body(body.to_owned()))?).await?).await
-}
+    /// Sends a key-value request. `path` starts with the bucket name.
+    ///
+    /// # Errors
+    /// Returns an error if no complete response arrives.
+    pub async fn kv(
+        &self,
+        (method, path): (Method, &str),
+        headers: &[(&str, &str)],
+        body: &str,
+    ) -> anyhow::Result<HttpResponse> {
+        let mut request = Request::builder()
+            .method(method)
+            .uri(format!("https://{}:{KV_PORT}/kv/v1/{path}", self.host))
+            .header("authorization", format!("Bearer {}:{SECRET_KEY}", self.access_key));
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        buffered(self.uplink.send(request.body(full_body(body.to_owned()))?).await?).await
+    }
 }
 
 async fn buffered(response: Response<OutboundBody>) -> anyhow::Result<HttpResponse> {
-let (head, body) = response.into_parts();
-Ok(HttpResponse { status: head.status, headers: head.headers, body: read_body(body, usize::MAX).await? })
+    let (head, body) = response.into_parts();
+    Ok(HttpResponse {
+        status: head.status,
+        headers: head.headers,
+        body: read_body(body, usize::MAX).await?,
+    })
 }

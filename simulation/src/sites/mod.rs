@@ -31,177 +31,222 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// One cluster of a deployment.
 #[derive(Clone)]
 pub struct Site {
-/// The name, which has no hyphen.
-pub name: &'static str,
-/// The machines.
-pub cluster: Arc<Cluster>,
-internet: Arc<Internet>,
-clock: Arc<dyn Clock>,
+    /// The name, which has no hyphen.
+    pub name: &'static str,
+    /// The machines.
+    pub cluster: Arc<Cluster>,
+    internet: Arc<Internet>,
+    clock: Arc<dyn Clock>,
 }
 
 impl Site {
-/// Returns the host names of the current members.
-#[must_use]
-pub fn hosts(&self) -> Vec<String> {
-self.cluster.members().iter().map(|node| host_name(self.name, node.as_bytes()[0])).collect()
+    /// Returns the host names of the current members.
+    #[must_use]
+    pub fn hosts(&self) -> Vec<String> {
+        self.cluster.members().iter().map(|node| host_name(self.name, node.as_bytes()[0])).collect()
+    }
+
+    /// Returns the services of the first running member.
+    ///
+    /// # Errors
+    /// Returns an error if no member is running.
+    pub fn services(&self) -> anyhow::Result<Services> {
+        let running = self.hosts().iter().find_map(|host| self.internet.services(host));
+        running.with_context(|| format!("site {} is down", self.name))
+    }
+
+    /// Returns the first running member.
+    ///
+    /// # Errors
+    /// Returns an error if no member is running.
+    pub fn node(&self) -> anyhow::Result<Arc<Node>> {
+        Ok(Arc::clone(self.services()?.node()))
+    }
+
+    /// Returns a client of the member with this index, modulo the number of members.
+    #[must_use]
+    pub fn client(&self, index: u64) -> Client {
+        let mut hosts = self.hosts();
+        let host = hosts.swap_remove(usize::try_from(index % hosts.len() as u64).unwrap_or(0));
+        let uplink = Uplink { internet: Arc::clone(&self.internet), cluster: None };
+        Client { uplink, clock: Arc::clone(&self.clock), host, access_key: ACCESS_KEY.to_owned() }
+    }
+
+    /// Runs an operator's command as a task of a member, so that it ends if that member crashes.
+    ///
+    /// # Errors
+    /// Returns the error of the command, or an error if the member is down.
+    pub async fn command<T, E, F>(&self, command: impl FnOnce(Arc<Node>) -> F) -> anyhow::Result<T>
+    where
+        T: Send + 'static,
+        E: Into<anyhow::Error> + Send + 'static,
+        F: Future<Output = Result<T, E>> + Send + 'static,
+    {
+        let (node, (sender, receiver)) = (self.node()?, tokio::sync::oneshot::channel());
+        let work = Box::pin(command(Arc::clone(&node)));
+        let task = Box::pin(async move { drop(sender.send(work.await)) });
+        node.environment().tasks.spawn("command", task).detach();
+        receiver.await.context("the node crashed")?.map_err(Into::into)
+    }
+
+    /// Creates an account with this access key and [`SECRET_KEY`].
+    ///
+    /// # Errors
+    /// Returns an error if the registry rejects the change.
+    pub async fn create_key(&self, access_key: &str) -> anyhow::Result<()> {
+        let (name, key) =
+            (access_key.to_lowercase(), (access_key.to_owned(), SECRET_KEY.to_owned()));
+        self.command(
+            |node| async move { node.registry().create_credential(&name, Some(key)).await },
+        )
+        .await
+        .map(drop)
+    }
+
+    /// Crashes all nodes.
+    pub fn kill(&self) {
+        self.cluster.world().nodes().into_iter().for_each(|node| self.cluster.crash(node));
+    }
+
+    /// Starts the nodes that are down.
+    pub fn start(&self) {
+        let world = self.cluster.world();
+        world
+            .nodes()
+            .into_iter()
+            .filter(|it| !world.is_up(*it))
+            .for_each(|it| self.cluster.start(it));
+    }
+
+    fn address(&self) -> SiteAddress {
+        let nodes = self.cluster.world().nodes();
+        let hosts = nodes.iter().map(|node| host_name(self.name, node.as_bytes()[0]));
+        SiteAddress {
+            name: self.name.to_owned(),
+            endpoints: hosts.map(|host| format!("https://{host}")).collect(),
+            ca: None,
+        }
+    }
 }
 
-/// Returns the services of the first running member.
-///
-/// # Errors
-/// Returns an error if no member is running.
-pub fn services(&self) -> anyhow::Result<Services> {
-let running = self.hosts().iter().find_map(|host| self.internet.services(host));
-running.with_context(|| format!("site {} is down", self.name))
+fn host_name(cluster: &str, machine: u8) -> String {
+    format!("{cluster}-{machine}")
 }
-
-/// Returns the first running member.
-///
-/// # Errors
-/// Returns an error if no member is running.
-pub fn node(&self) -> anyhow::Result<Arc<Node>> { Ok(Arc::clone(self.services()?.node())) }
-
-/// Returns a client of the member with this index, modulo the number of members.
-#[must_use]
-pub fn client(&self, index: u64) -> Client {
-let mut hosts = self.hosts();
-let host = hosts.swap_remove(usize::try_from(index % hosts.len() as u64).unwrap_or(0));
-let uplink = Uplink { internet: Arc::clone(&self.internet), cluster: None };
-Client { uplink, clock: Arc::clone(&self.clock), host, access_key: ACCESS_KEY.to_owned() }
-}
-
-/// Runs an operator's command as a task of a member, so that it ends if that member crashes.
-///
-/// # Errors
-/// Returns the error of the command, or an error if the member is down.
-pub async fn command<T, E, F>(&self, command: impl FnOnce(Arc<Node>) -> F) -> anyhow::Result<T>
-where T: Send + 'static, E: Into<anyhow::Error> + Send + 'static, F: Future<Output = Result<T, E>> + Send + 'static {
-let (node, (sender, receiver)) = (self.node()?, tokio::sync::oneshot::channel());
-let work = Box::pin(command(Arc::clone(&node)));
-let task = Box::pin(async move { drop(sender.send(work.await)) });
-node.environment().tasks.spawn("command", task).detach();
-receiver.await.context("the node crashed")?.map_err(Into::into)
-}
-
-/// Creates an account with this access key and [`SECRET_KEY`].
-///
-/// # Errors
-/// Returns an error if the registry rejects the change.
-pub async fn create_key(&self, access_key: &str) -> anyhow::Result<()> {
-let (name, key) = (access_key.to_lowercase(), (access_key.to_owned(), SECRET_KEY.to_owned()));
-self.command(|node| async move { node.registry().create_credential(&name, Some(key)).await }).await.map(drop)
-}
-
-/// Crashes all nodes.
-pub fn kill(&self) { self.cluster.world().nodes().into_iter().for_each(|node| self.cluster.crash(node)); }
-
-/// Starts the nodes that are down.
-pub fn start(&self) {
-let world = self.cluster.world();
-world.nodes().into_iter().filter(|it| !world.is_up(*it)).for_each(|it| self.cluster.start(it));
-}
-
-fn address(&self) -> SiteAddress {
-let nodes = self.cluster.world().nodes();
-let hosts = nodes.iter().map(|node| host_name(self.name, node.as_bytes()[0]));
-SiteAddress { name: self.name.to_owned(), endpoints: hosts.map(|host| format!("https://{host}")).collect(), ca: None }
-}
-}
-
-fn host_name(cluster: &str, machine: u8) -> String { format!("{cluster}-{machine}") }
 
 /// A set of clusters and the network between them.
 pub struct Deployment {
-/// The network.
-pub internet: Arc<Internet>,
-/// The simulated time.
-pub time: WorldTime,
-/// A wall clock without skew.
-pub clock: Arc<dyn Clock>,
-/// The clusters, in the order in which they were given.
-pub clusters: Vec<Site>,
+    /// The network.
+    pub internet: Arc<Internet>,
+    /// The simulated time.
+    pub time: WorldTime,
+    /// A wall clock without skew.
+    pub clock: Arc<dyn Clock>,
+    /// The clusters, in the order in which they were given.
+    pub clusters: Vec<Site>,
 }
 
 impl Deployment {
-/// Starts and initializes separate clusters. The first cluster counts the coverage of all.
-///
-/// # Errors
-/// Returns an error if a cluster does not start.
-pub async fn start(seed: Seed, clusters: &[(&'static str, ClusterOptions)], (config, options): (&Config, WorldOptions)) -> anyhow::Result<Self> {
-let time = WorldTime::begin();
-let clock = Arc::new(SimClock::boot(Arc::new(WallClock::new(time))));
-let internet = Internet::new(seed.of("internet"), time);
-let mut deployment = Self { internet, time, clock, clusters: Vec::new() };
-// All worlds are created before time passes, so that their wall clocks agree.
-for &(name, cluster) in clusters.iter().rev() {
-let world = World::new(seed.of(name), options);
-let site = deployment.create_site(name, (&world, cluster), config.clone())?;
-deployment.clusters.insert(0, site);
-}
-for site in &deployment.clusters {
-site.cluster.founders().into_iter().for_each(|node| site.cluster.start(node));
-site.cluster.init().await?;
-site.start();
-}
-time.sleep(Duration::from_secs(3)).await;
-Ok(deployment)
-}
+    /// Starts and initializes separate clusters. The first cluster counts the coverage of all.
+    ///
+    /// # Errors
+    /// Returns an error if a cluster does not start.
+    pub async fn start(
+        seed: Seed,
+        clusters: &[(&'static str, ClusterOptions)],
+        (config, options): (&Config, WorldOptions),
+    ) -> anyhow::Result<Self> {
+        let time = WorldTime::begin();
+        let clock = Arc::new(SimClock::boot(Arc::new(WallClock::new(time))));
+        let internet = Internet::new(seed.of("internet"), time);
+        let mut deployment = Self { internet, time, clock, clusters: Vec::new() };
+        // All worlds are created before time passes, so that their wall clocks agree.
+        for &(name, cluster) in clusters.iter().rev() {
+            let world = World::new(seed.of(name), options);
+            let site = deployment.create_site(name, (&world, cluster), config.clone())?;
+            deployment.clusters.insert(0, site);
+        }
+        for site in &deployment.clusters {
+            site.cluster.founders().into_iter().for_each(|node| site.cluster.start(node));
+            site.cluster.init().await?;
+            site.start();
+        }
+        time.sleep(Duration::from_secs(3)).await;
+        Ok(deployment)
+    }
 
-fn create_site(&self, name: &'static str, (world, options): (&Arc<World>, ClusterOptions), config: Config) -> anyhow::Result<Site> {
-let uplink = Uplink { internet: Arc::clone(&self.internet), cluster: Some(name) };
-let started = move |node: &Arc<Node>, sim: &SimNode| {
-// A node whose services fail to start stays unreachable, which fails the run.
-if let Ok(services) = Services::start(node, &config, Arc::new(uplink.clone())) {
-let host = host_name(name, sim.node.as_bytes()[0]);
-uplink.internet.listen(host, services, Arc::clone(&sim.tasks));
-}
-};
-let cluster = Cluster::new(world, options, Box::new(started))?;
-Ok(Site { name, cluster, internet: Arc::clone(&self.internet), clock: Arc::clone(&self.clock) })
-}
+    fn create_site(
+        &self,
+        name: &'static str,
+        (world, options): (&Arc<World>, ClusterOptions),
+        config: Config,
+    ) -> anyhow::Result<Site> {
+        let uplink = Uplink { internet: Arc::clone(&self.internet), cluster: Some(name) };
+        let started = move |node: &Arc<Node>, sim: &SimNode| {
+            // A node whose services fail to start stays unreachable, which fails the run.
+            if let Ok(services) = Services::start(node, &config, Arc::new(uplink.clone())) {
+                let host = host_name(name, sim.node.as_bytes()[0]);
+                uplink.internet.listen(host, services, Arc::clone(&sim.tasks));
+            }
+        };
+        let cluster = Cluster::new(world, options, Box::new(started))?;
+        Ok(Site {
+            name,
+            cluster,
+            internet: Arc::clone(&self.internet),
+            clock: Arc::clone(&self.clock),
+        })
+    }
 
-/// Makes the first `count` clusters sites, with the first one as the principal, and creates
-/// [`ACCESS_KEY`] in all clusters.
-///
-/// # Errors
-/// Returns an error if a cluster cannot join.
-pub async fn join(&self, count: usize) -> anyhow::Result<()> {
-let principal = &self.clusters[0];
-for site in self.clusters[count..].iter().chain([principal]) { site.create_key(ACCESS_KEY).await?; }
-for site in &self.clusters[1..count] {
-let (invitation, _) = site.command(|node| async move { node.sites().invite().await }).await?;
-let request = AddSite { site: site.address(), invitation, local: Some(principal.address()) };
-principal.command(|node| async move { node.sites().add(request).await }).await?;
-}
-Ok(())
-}
+    /// Makes the first `count` clusters sites, with the first one as the principal, and creates
+    /// [`ACCESS_KEY`] in all clusters.
+    ///
+    /// # Errors
+    /// Returns an error if a cluster cannot join.
+    pub async fn join(&self, count: usize) -> anyhow::Result<()> {
+        let principal = &self.clusters[0];
+        for site in self.clusters[count..].iter().chain([principal]) {
+            site.create_key(ACCESS_KEY).await?;
+        }
+        for site in &self.clusters[1..count] {
+            let (invitation, _) =
+                site.command(|node| async move { node.sites().invite().await }).await?;
+            let request =
+                AddSite { site: site.address(), invitation, local: Some(principal.address()) };
+            principal.command(|node| async move { node.sites().add(request).await }).await?;
+        }
+        Ok(())
+    }
 
-/// Repeats `attempt` until it succeeds.
-///
-/// # Errors
-/// Returns the last error once `timeout` has passed.
-pub async fn eventually<T>(&self, timeout: Duration, attempt: impl AsyncFn() -> anyhow::Result<T>) -> anyhow::Result<T> {
-let deadline = self.time.elapsed() + timeout;
-loop {
-match Box::pin(attempt()).await {
-Err(_) if self.time.elapsed() < deadline => self.time.sleep(RETRY_PAUSE).await,
-result => return result,
-}
-}
-}
+    /// Repeats `attempt` until it succeeds.
+    ///
+    /// # Errors
+    /// Returns the last error once `timeout` has passed.
+    pub async fn eventually<T>(
+        &self,
+        timeout: Duration,
+        attempt: impl AsyncFn() -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let deadline = self.time.elapsed() + timeout;
+        loop {
+            match Box::pin(attempt()).await {
+                Err(_) if self.time.elapsed() < deadline => self.time.sleep(RETRY_PAUSE).await,
+                result => return result,
+            }
+        }
+    }
 
-/// Stops all clusters, and returns their panics and unexplained failures.
-#[must_use]
-pub fn shut_down(&self) -> Vec<String> {
-let mut failures = Vec::new();
-for Site { name, cluster, .. } in &self.clusters {
-cluster.world().shut_down();
-failures.extend(cluster.failures());
-let panics = cluster.world().panics().into_iter();
-failures.extend(panics.map(|panic| format!("I7: panic at {name} in {panic}")));
-cluster.clear();
-}
-self.internet.clear();
-failures
-}
+    /// Stops all clusters, and returns their panics and unexplained failures.
+    #[must_use]
+    pub fn shut_down(&self) -> Vec<String> {
+        let mut failures = Vec::new();
+        for Site { name, cluster, .. } in &self.clusters {
+            cluster.world().shut_down();
+            failures.extend(cluster.failures());
+            let panics = cluster.world().panics().into_iter();
+            failures.extend(panics.map(|panic| format!("I7: panic at {name} in {panic}")));
+            cluster.clear();
+        }
+        self.internet.clear();
+        failures
+    }
 }

@@ -201,14 +201,15 @@ impl ObjectMonitor {
         let deadline = deadline_in(self.clock(), PEER_TIMEOUT);
         let service = (peer, OBJECT_HEALTH_SERVICE);
         let mut call = Box::pin(call_large(transport, self.clock(), service, message, deadline));
-// A status request must not wait out the timeout of a node whose failure it could report.
-let response = loop {
-let check = deadline_in(self.clock(), LIVENESS_INTERVAL);
-match timeout_at(self.clock(), check, &mut call).await {
-Some(response) => break response,
-None if self.catalog.coordinator().peers().liveness(peer) == Liveness::Up => {}
-None => return None,
-} };
+        // A status request must not wait out the timeout of a node whose failure it could report.
+        let response = loop {
+            let check = deadline_in(self.clock(), LIVENESS_INTERVAL);
+            match timeout_at(self.clock(), check, &mut call).await {
+                Some(response) => break response,
+                None if self.catalog.coordinator().peers().liveness(peer) == Liveness::Up => {}
+                None => return None,
+            }
+        };
         let response = response
             .inspect_err(|error| log::debug!(%peer, %error, "object health request failed"));
         decode_message(&response.ok()?.body).ok()

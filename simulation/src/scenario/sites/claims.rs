@@ -11,65 +11,83 @@ use super::{BUCKET, Run, SECOND_BUCKET};
 use crate::sites::Site;
 
 impl Run {
-/// Checks the lag that `site` reports, until the round ends.
-pub(super) async fn watch_lag(&self, site: &Site) {
-while self.is_writing.get() {
-let asked = self.now();
-if let Ok(shown) = site.command(|node| async move { node.placements().show(BUCKET).await }).await {
-self.judge(self.check_lag(&shown, asked).with_context(|| format!("I14: false lag at {}", site.name)));
-}
-self.deployment.time.sleep(Duration::from_secs(2)).await;
-}
-}
+    /// Checks the lag that `site` reports, until the round ends.
+    pub(super) async fn watch_lag(&self, site: &Site) {
+        while self.is_writing.get() {
+            let asked = self.now();
+            if let Ok(shown) =
+                site.command(|node| async move { node.placements().show(BUCKET).await }).await
+            {
+                self.judge(
+                    self.check_lag(&shown, asked)
+                        .with_context(|| format!("I14: false lag at {}", site.name)),
+                );
+            }
+            self.deployment.time.sleep(Duration::from_secs(2)).await;
+        }
+    }
 
-fn check_lag(&self, shown: &BucketPlacement, asked: Duration) -> anyhow::Result<()> {
-for copy in shown.copies.iter().filter(|copy| copy.state == CopyState::Ready) {
-let Some(lag) = copy.lag_ms.map(Duration::from_millis) else { continue };
-self.check_delivered((&shown.home, &copy.site), asked.saturating_sub(lag))?;
-}
-Ok(())
-}
+    fn check_lag(&self, shown: &BucketPlacement, asked: Duration) -> anyhow::Result<()> {
+        for copy in shown.copies.iter().filter(|copy| copy.state == CopyState::Ready) {
+            let Some(lag) = copy.lag_ms.map(Duration::from_millis) else { continue };
+            self.check_delivered((&shown.home, &copy.site), asked.saturating_sub(lag))?;
+        }
+        Ok(())
+    }
 
-/// Checks the time up to which a failover reports that no write is at risk.
-pub(super) fn check_failover_plan(&self, plan: &FailoverReport) -> anyhow::Result<()> {
-for bucket in plan.buckets.iter().filter(|it| it.bucket == BUCKET) {
-let Some(until) = bucket.replicated_until_unix_ms else { continue };
-let age = Duration::from_millis(self.deployment.clock.wall().0.saturating_sub(until));
-self.check_delivered((&plan.site, &bucket.to), self.now().saturating_sub(age)).context("I14: false failover plan")?;
-}
-Ok(())
-}
+    /// Checks the time up to which a failover reports that no write is at risk.
+    pub(super) fn check_failover_plan(&self, plan: &FailoverReport) -> anyhow::Result<()> {
+        for bucket in plan.buckets.iter().filter(|it| it.bucket == BUCKET) {
+            let Some(until) = bucket.replicated_until_unix_ms else { continue };
+            let age = Duration::from_millis(self.deployment.clock.wall().0.saturating_sub(until));
+            self.check_delivered((&plan.site, &bucket.to), self.now().saturating_sub(age))
+                .context("I14: false failover plan")?;
+        }
+        Ok(())
+    }
 
-/// Checks the claim that `to` has every write that `from` acknowledged before `until`.
-fn check_delivered(&self, (from, to): (&str, &str), until: Duration) -> anyhow::Result<()> {
-let ledger = self.ledger.borrow();
-let mut claimed = ledger.writes.iter().filter(|it| it.is_put() && it.is_acknowledged() && it.site == from && it.time.end < until);
-let missing = claimed.find(|write| ledger.is_hidden_from(write, to, self.now()));
-ensure!(missing.is_none(), "{to} is said to be complete up to {until:?}, but lacks {missing:?}");
-Ok(())
-}
+    /// Checks the claim that `to` has every write that `from` acknowledged before `until`.
+    fn check_delivered(&self, (from, to): (&str, &str), until: Duration) -> anyhow::Result<()> {
+        let ledger = self.ledger.borrow();
+        let mut claimed = ledger.writes.iter().filter(|it| {
+            it.is_put() && it.is_acknowledged() && it.site == from && it.time.end < until
+        });
+        let missing = claimed.find(|write| ledger.is_hidden_from(write, to, self.now()));
+        ensure!(
+            missing.is_none(),
+            "{to} is said to be complete up to {until:?}, but lacks {missing:?}"
+        );
+        Ok(())
+    }
 
-/// Checks that the sites agree on the placements and report that they have nothing to deliver.
-pub(super) async fn check_quiet(&self) -> anyhow::Result<()> {
-let sites = self.sites();
-for (site, name) in sites.iter().flat_map(|site| [(site, BUCKET), (site, SECOND_BUCKET)]) {
-let (own, first) = (placement_at(site, name)?, placement_at(&sites[0], name)?);
-ensure!(own == first, "{name} has {first:?}, but {own:?} at {}", site.name);
-let is_stable = own.frozen.is_none() && own.dropping.is_empty() && own.copies.iter().all(|it| own.has_usable_copy(it));
-let node = site.node()?;
-let bucket = node.registry().bucket(name).context("the bucket is missing")?;
-for subscription in bucket.settings.subscriptions.iter() {
-let is_drained = node.catalog.is_drained(&bucket, subscription.id).await?;
-ensure!(is_drained, "{} has {:?}", site.name, node.catalog.target_backlogs());
-}
-ensure!(is_stable, "{name} has {own:?}");
-}
-for site in &sites {
-let services = site.services()?;
-let report = services.replicator().context("no replicator")?.status(Some(BUCKET)).await?;
-let is_stored = placement_at(site, BUCKET)?.is_stored_at(site.name);
-ensure!(!is_stored || report.replications.iter().all(|it| it.caught_up), "{} reports {report:?}", site.name);
-}
-Ok(())
-}
+    /// Checks that the sites agree on the placements and report that they have nothing to deliver.
+    pub(super) async fn check_quiet(&self) -> anyhow::Result<()> {
+        let sites = self.sites();
+        for (site, name) in sites.iter().flat_map(|site| [(site, BUCKET), (site, SECOND_BUCKET)]) {
+            let (own, first) = (placement_at(site, name)?, placement_at(&sites[0], name)?);
+            ensure!(own == first, "{name} has {first:?}, but {own:?} at {}", site.name);
+            let is_stable = own.frozen.is_none()
+                && own.dropping.is_empty()
+                && own.copies.iter().all(|it| own.has_usable_copy(it));
+            let node = site.node()?;
+            let bucket = node.registry().bucket(name).context("the bucket is missing")?;
+            for subscription in bucket.settings.subscriptions.iter() {
+                let is_drained = node.catalog.is_drained(&bucket, subscription.id).await?;
+                ensure!(is_drained, "{} has {:?}", site.name, node.catalog.target_backlogs());
+            }
+            ensure!(is_stable, "{name} has {own:?}");
+        }
+        for site in &sites {
+            let services = site.services()?;
+            let report =
+                services.replicator().context("no replicator")?.status(Some(BUCKET)).await?;
+            let is_stored = placement_at(site, BUCKET)?.is_stored_at(site.name);
+            ensure!(
+                !is_stored || report.replications.iter().all(|it| it.caught_up),
+                "{} reports {report:?}",
+                site.name
+            );
+        }
+        Ok(())
+    }
 }

@@ -18,42 +18,77 @@ pub(super) const EXPIRING: &str = "tmp/";
 /// A feature that a run may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Feature {
-Active, Appends, Backup, Encryption, Events, Import, Lifecycle, Locks, Multipart, Packing,
-/// The backup is unversioned although its source is versioned, so it receives plain requests.
-PlainBackup,
-Tags,
-/// A tenant owns the usual names of the conflict buckets.
-TakenNames,
+    Active,
+    Appends,
+    Backup,
+    Encryption,
+    Events,
+    Import,
+    Lifecycle,
+    Locks,
+    Multipart,
+    Packing,
+    /// The backup is unversioned although its source is versioned, so it receives plain requests.
+    PlainBackup,
+    Tags,
+    /// A tenant owns the usual names of the conflict buckets.
+    TakenNames,
 }
 
 /// The configuration of one run.
 #[derive(Clone, Debug)]
-pub(super) struct Features { pub(super) sites: usize, pub(super) versioning: Versioning, enabled: BTreeSet<Feature> }
-
-impl Features {
-pub(super) fn draw(seed: Seed) -> Self {
-use Versioning::{Enabled, Never, Suspended};
-let sites = pick(seed.of("sites"), &[1, 2, 2, 2, 2, 2, 3, 3, 3]);
-let versioning = pick(seed.of("versioning"), &[Never, Never, Never, Enabled, Enabled, Enabled, Suspended]);
-let candidates = [
-(Feature::Active, versioning != Suspended), (Feature::Appends, versioning == Never), (Feature::Backup, versioning != Suspended),
-(Feature::Encryption, true), (Feature::Events, true), (Feature::Import, true), (Feature::Lifecycle, true), (Feature::Locks, versioning == Enabled),
-(Feature::Multipart, true), (Feature::Packing, true), (Feature::PlainBackup, versioning == Enabled), (Feature::Tags, true), (Feature::TakenNames, true),
-];
-let possible = candidates.into_iter().filter_map(|(it, is_possible)| is_possible.then_some(it));
-let enabled = possible.filter(|it| seed.of(&format!("{it:?}")).happens(500)).collect();
-Self { sites, versioning, enabled }
+pub(super) struct Features {
+    pub(super) sites: usize,
+    pub(super) versioning: Versioning,
+    enabled: BTreeSet<Feature>,
 }
 
-pub(super) fn has(&self, feature: Feature) -> bool { self.enabled.contains(&feature) }
+impl Features {
+    pub(super) fn draw(seed: Seed) -> Self {
+        use Versioning::{Enabled, Never, Suspended};
+        let sites = pick(seed.of("sites"), &[1, 2, 2, 2, 2, 2, 3, 3, 3]);
+        let versioning = pick(
+            seed.of("versioning"),
+            &[Never, Never, Never, Enabled, Enabled, Enabled, Suspended],
+        );
+        let candidates = [
+            (Feature::Active, versioning != Suspended),
+            (Feature::Appends, versioning == Never),
+            (Feature::Backup, versioning != Suspended),
+            (Feature::Encryption, true),
+            (Feature::Events, true),
+            (Feature::Import, true),
+            (Feature::Lifecycle, true),
+            (Feature::Locks, versioning == Enabled),
+            (Feature::Multipart, true),
+            (Feature::Packing, true),
+            (Feature::PlainBackup, versioning == Enabled),
+            (Feature::Tags, true),
+            (Feature::TakenNames, true),
+        ];
+        let possible =
+            candidates.into_iter().filter_map(|(it, is_possible)| is_possible.then_some(it));
+        let enabled = possible.filter(|it| seed.of(&format!("{it:?}")).happens(500)).collect();
+        Self { sites, versioning, enabled }
+    }
 
-/// Returns whether the lifecycle rule applies to `key`.
-pub(super) fn expires(&self, key: &str) -> bool { self.has(Feature::Lifecycle) && key.starts_with(EXPIRING) }
+    pub(super) fn has(&self, feature: Feature) -> bool {
+        self.enabled.contains(&feature)
+    }
 
-/// Returns whether every write adds a version.
-pub(super) fn keeps_versions(&self) -> bool { self.versioning == Versioning::Enabled }
+    /// Returns whether the lifecycle rule applies to `key`.
+    pub(super) fn expires(&self, key: &str) -> bool {
+        self.has(Feature::Lifecycle) && key.starts_with(EXPIRING)
+    }
 
-/// Returns whether the backup receives permanent deletions of versions. A locked replica would
-/// reject them.
-pub(super) fn replicates_version_deletions(&self) -> bool { !self.has(Feature::Locks) }
+    /// Returns whether every write adds a version.
+    pub(super) fn keeps_versions(&self) -> bool {
+        self.versioning == Versioning::Enabled
+    }
+
+    /// Returns whether the backup receives permanent deletions of versions. A locked replica would
+    /// reject them.
+    pub(super) fn replicates_version_deletions(&self) -> bool {
+        !self.has(Feature::Locks)
+    }
 }

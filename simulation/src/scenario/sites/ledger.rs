@@ -17,103 +17,131 @@ const CLOCK_RESOLUTION: Duration = Duration::from_millis(5);
 /// The operation of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
-/// Stores or appends this number of lines.
-Put(usize),
-Delete, DeleteVersion,
-/// Sets a tag whose value is the ID of the write.
-Tag,
-/// Sets a compliance retention that outlasts the run.
-Retain,
-Hold, Release,
+    /// Stores or appends this number of lines.
+    Put(usize),
+    Delete,
+    DeleteVersion,
+    /// Sets a tag whose value is the ID of the write.
+    Tag,
+    /// Sets a compliance retention that outlasts the run.
+    Retain,
+    Hold,
+    Release,
 }
 
 /// The result that a client saw.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome { Acknowledged, Rejected, Unknown }
+pub(super) enum Outcome {
+    Acknowledged,
+    Rejected,
+    Unknown,
+}
 
 /// One request that changes a key.
 #[derive(Clone, Debug)]
 pub(super) struct Write {
-pub(super) id: WriteId, pub(super) key: String, pub(super) action: Action,
-/// The version that the write created or addressed, if it is known.
-pub(super) version: Option<String>,
-/// The ETag of an acknowledged PUT, without quotes.
-pub(super) etag: Option<String>,
-/// The site that served the write, or else the site that received it.
-pub(super) site: &'static str,
-/// The terms in which the write may have run.
-pub(super) terms: RangeInclusive<u64>,
-/// The interval in which the write may have taken effect.
-pub(super) time: Range<Duration>,
-pub(super) outcome: Outcome,
+    pub(super) id: WriteId,
+    pub(super) key: String,
+    pub(super) action: Action,
+    /// The version that the write created or addressed, if it is known.
+    pub(super) version: Option<String>,
+    /// The ETag of an acknowledged PUT, without quotes.
+    pub(super) etag: Option<String>,
+    /// The site that served the write, or else the site that received it.
+    pub(super) site: &'static str,
+    /// The terms in which the write may have run.
+    pub(super) terms: RangeInclusive<u64>,
+    /// The interval in which the write may have taken effect.
+    pub(super) time: Range<Duration>,
+    pub(super) outcome: Outcome,
 }
 
 impl Write {
-pub(super) const fn is_put(&self) -> bool { matches!(self.action, Action::Put(_)) }
+    pub(super) const fn is_put(&self) -> bool {
+        matches!(self.action, Action::Put(_))
+    }
 
-/// Returns whether the write replaces the key's current object.
-pub(super) fn replaces(&self) -> bool { self.is_put() || self.action == Action::Delete }
+    /// Returns whether the write replaces the key's current object.
+    pub(super) fn replaces(&self) -> bool {
+        self.is_put() || self.action == Action::Delete
+    }
 
-pub(super) fn is_acknowledged(&self) -> bool { self.outcome == Outcome::Acknowledged }
+    pub(super) fn is_acknowledged(&self) -> bool {
+        self.outcome == Outcome::Acknowledged
+    }
 
-/// Returns whether this write ended before `other` started.
-pub(super) fn precedes(&self, other: &Self) -> bool { self.time.end.saturating_add(CLOCK_RESOLUTION) < other.time.start }
+    /// Returns whether this write ended before `other` started.
+    pub(super) fn precedes(&self, other: &Self) -> bool {
+        self.time.end.saturating_add(CLOCK_RESOLUTION) < other.time.start
+    }
 
-/// Returns whether this write certainly took effect and must win against `other`.
-pub(super) fn supersedes(&self, other: &Self) -> bool {
-self.is_acknowledged() && other.precedes(self) && self.terms.start() >= other.terms.end()
-}
+    /// Returns whether this write certainly took effect and must win against `other`.
+    pub(super) fn supersedes(&self, other: &Self) -> bool {
+        self.is_acknowledged() && other.precedes(self) && self.terms.start() >= other.terms.end()
+    }
 
-pub(super) fn may_share_term(&self, other: &Self) -> bool {
-self.terms.start() <= other.terms.end() && other.terms.start() <= self.terms.end()
-}
+    pub(super) fn may_share_term(&self, other: &Self) -> bool {
+        self.terms.start() <= other.terms.end() && other.terms.start() <= self.terms.end()
+    }
 }
 
 /// A period in which one site could not exchange any message with the others.
 #[derive(Clone, Debug)]
-pub(super) struct Isolation { pub(super) site: &'static str, pub(super) time: Range<Duration> }
+pub(super) struct Isolation {
+    pub(super) site: &'static str,
+    pub(super) time: Range<Duration>,
+}
 
 /// The writes of a run, and the events that limit what the sites could know about them.
 #[derive(Default)]
 pub(super) struct Ledger {
-pub(super) writes: Vec<Write>,
-pub(super) isolations: Vec<Isolation>,
-/// The writes that an audit found in a conflict bucket.
-pub(super) saved: BTreeSet<WriteId>,
-/// The access keys whose deletion was acknowledged.
-pub(super) revoked_keys: Vec<String>,
-/// The site that was destroyed.
-pub(super) lost_site: Option<&'static str>,
+    pub(super) writes: Vec<Write>,
+    pub(super) isolations: Vec<Isolation>,
+    /// The writes that an audit found in a conflict bucket.
+    pub(super) saved: BTreeSet<WriteId>,
+    /// The access keys whose deletion was acknowledged.
+    pub(super) revoked_keys: Vec<String>,
+    /// The site that was destroyed.
+    pub(super) lost_site: Option<&'static str>,
 }
 
 /// Returns the data of a PUT. Every line names the write.
-pub(super) fn data_of(id: WriteId, lines: usize) -> String { format!("{id:07}\n").repeat(lines) }
+pub(super) fn data_of(id: WriteId, lines: usize) -> String {
+    format!("{id:07}\n").repeat(lines)
+}
 
 impl Ledger {
-/// Iterates over the writes of `key` that may have taken effect.
-pub(super) fn of<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a Write> {
-self.writes.iter().filter(move |it| it.key == key && it.outcome != Outcome::Rejected)
-}
+    /// Iterates over the writes of `key` that may have taken effect.
+    pub(super) fn of<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a Write> {
+        self.writes.iter().filter(move |it| it.key == key && it.outcome != Outcome::Rejected)
+    }
 
-/// Returns whether `write` cannot have reached `site` by the time `until`.
-pub(super) fn is_hidden_from(&self, write: &Write, site: &str, until: Duration) -> bool {
-self.isolations.iter().any(|it| (it.site == write.site) != (it.site == site) && it.time.start <= write.time.start && until < it.time.end)
-}
+    /// Returns whether `write` cannot have reached `site` by the time `until`.
+    pub(super) fn is_hidden_from(&self, write: &Write, site: &str, until: Duration) -> bool {
+        self.isolations.iter().any(|it| {
+            (it.site == write.site) != (it.site == site)
+                && it.time.start <= write.time.start
+                && until < it.time.end
+        })
+    }
 
-/// Returns whether the site that served `later` may have known `earlier`.
-pub(super) fn may_have_seen(&self, later: &Write, earlier: &Write) -> bool {
-later.id != earlier.id && !later.precedes(earlier) && !self.is_hidden_from(earlier, later.site, later.time.end)
-}
+    /// Returns whether the site that served `later` may have known `earlier`.
+    pub(super) fn may_have_seen(&self, later: &Write, earlier: &Write) -> bool {
+        later.id != earlier.id
+            && !later.precedes(earlier)
+            && !self.is_hidden_from(earlier, later.site, later.time.end)
+    }
 
-/// Checks that `data` consists of complete PUTs of `key`, and returns the last of them.
-pub(super) fn identify(&self, key: &str, data: &[u8]) -> anyhow::Result<WriteId> {
-let lines: Vec<&[u8]> = data.chunks(LINE_BYTES).collect();
-let mut last = None;
-for run in lines.chunk_by(|one, other| one == other) {
-last = String::from_utf8_lossy(run[0]).trim_end().parse().ok();
-let is_written = self.of(key).any(|it| Some(it.id) == last && it.action == Action::Put(run.len()));
-ensure!(is_written, "I5: {key} has data that no client wrote, named {last:?}");
-}
-last.with_context(|| format!("I5: {key} is empty"))
-}
+    /// Checks that `data` consists of complete PUTs of `key`, and returns the last of them.
+    pub(super) fn identify(&self, key: &str, data: &[u8]) -> anyhow::Result<WriteId> {
+        let lines: Vec<&[u8]> = data.chunks(LINE_BYTES).collect();
+        let mut last = None;
+        for run in lines.chunk_by(|one, other| one == other) {
+            last = String::from_utf8_lossy(run[0]).trim_end().parse().ok();
+            let is_written =
+                self.of(key).any(|it| Some(it.id) == last && it.action == Action::Put(run.len()));
+            ensure!(is_written, "I5: {key} has data that no client wrote, named {last:?}");
+        }
+        last.with_context(|| format!("I5: {key} is empty"))
+    }
 }

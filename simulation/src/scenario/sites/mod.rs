@@ -50,14 +50,21 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Generates the plan of the first site. The other clusters have one node each.
 #[must_use]
 pub fn generate_plan(seed: Seed, span: Duration) -> Plan {
-let is_large = Features::draw(seed).sites == 1 || seed.of("large").happens(150);
-let plan = Plan { partitions: 8, answer_millis: 2_000, mains: PowerMode::Steady, ..Plan::sized(seed, if is_large { 3 } else { 1 }) };
-if !is_large { return plan; }
-let code = "2+1".parse().ok().filter(|_| seed.of("code").happens(500));
-let spares = u8::from(seed.of("members").happens(300));
-let machines = [Kind::Crash, Kind::Isolate, Kind::Pause];
-let layouts: &[&[Kind]] = if spares > 0 { &[MEMBERS, &[Kind::SplitRanges]] } else { &[] };
-Plan { code, spares, ..plan }.with_swarm(seed, span, &[NETWORK, &machines, &layouts.concat()])
+    let is_large = Features::draw(seed).sites == 1 || seed.of("large").happens(150);
+    let plan = Plan {
+        partitions: 8,
+        answer_millis: 2_000,
+        mains: PowerMode::Steady,
+        ..Plan::sized(seed, if is_large { 3 } else { 1 })
+    };
+    if !is_large {
+        return plan;
+    }
+    let code = "2+1".parse().ok().filter(|_| seed.of("code").happens(500));
+    let spares = u8::from(seed.of("members").happens(300));
+    let machines = [Kind::Crash, Kind::Isolate, Kind::Pause];
+    let layouts: &[&[Kind]] = if spares > 0 { &[MEMBERS, &[Kind::SplitRanges]] } else { &[] };
+    Plan { code, spares, ..plan }.with_swarm(seed, span, &[NETWORK, &machines, &layouts.concat()])
 }
 
 /// Runs a plan.
@@ -65,152 +72,199 @@ Plan { code, spares, ..plan }.with_swarm(seed, span, &[NETWORK, &machines, &layo
 /// # Errors
 /// Returns an error if the clusters do not start.
 pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
-simulate(Box::pin(async {
-let run = Run::start(seed, plan).await?;
-let rounds = (options.span.as_secs() * 1_000).div_ceil(ROUND_MILLIS);
-run.judge(Box::pin(run.play(seed, rounds)).await);
-Ok(run.finish(seed, options.text))
-}))?
+    simulate(Box::pin(async {
+        let run = Run::start(seed, plan).await?;
+        let rounds = (options.span.as_secs() * 1_000).div_ceil(ROUND_MILLIS);
+        run.judge(Box::pin(run.play(seed, rounds)).await);
+        Ok(run.finish(seed, options.text))
+    }))?
 }
 
 /// The state of a run.
 struct Run {
-deployment: Deployment, features: Features, plan: Plan,
-ledger: RefCell<Ledger>,
-/// The sets whose TTL was extended in time during this round.
-renewed_sets: RefCell<Vec<String>>,
-/// Whether the clients of the current round continue.
-is_writing: Cell<bool>,
-operations: RefCell<Counts>, violations: RefCell<Vec<String>>, lines: RefCell<Vec<String>>,
+    deployment: Deployment,
+    features: Features,
+    plan: Plan,
+    ledger: RefCell<Ledger>,
+    /// The sets whose TTL was extended in time during this round.
+    renewed_sets: RefCell<Vec<String>>,
+    /// Whether the clients of the current round continue.
+    is_writing: Cell<bool>,
+    operations: RefCell<Counts>,
+    violations: RefCell<Vec<String>>,
+    lines: RefCell<Vec<String>>,
 }
 
 impl Run {
-async fn start(seed: Seed, plan: &Plan) -> anyhow::Result<Self> {
-let (features, mut first, mut config) = (Features::draw(seed), plan.cluster(), Config::default());
-first.collection.lifecycle_day = DAY;
-(config.packing.enabled, config.packing.age) = (features.has(Feature::Packing), DAY);
-let small = ClusterOptions { nodes: 1, spares: 0, code: None, ..first };
-let names = SITE_NAMES.into_iter().take(features.sites).chain(["backup"]);
-let clusters: Vec<_> = names.zip([first, small, small, small]).collect();
-let blocking_max = Duration::from_millis(plan.blocking_millis);
-let world = WorldOptions { blocking_max, ..WorldOptions::default() };
-let deployment = Deployment::start(seed, &clusters, (&config, world)).await?;
-let (ledger, renewed_sets, is_writing, operations, violations, lines) = <_>::default();
-Ok(Self { deployment, features, plan: plan.clone(), ledger, renewed_sets, is_writing, operations, violations, lines })
-}
+    async fn start(seed: Seed, plan: &Plan) -> anyhow::Result<Self> {
+        let (features, mut first, mut config) =
+            (Features::draw(seed), plan.cluster(), Config::default());
+        first.collection.lifecycle_day = DAY;
+        (config.packing.enabled, config.packing.age) = (features.has(Feature::Packing), DAY);
+        let small = ClusterOptions { nodes: 1, spares: 0, code: None, ..first };
+        let names = SITE_NAMES.into_iter().take(features.sites).chain(["backup"]);
+        let clusters: Vec<_> = names.zip([first, small, small, small]).collect();
+        let blocking_max = Duration::from_millis(plan.blocking_millis);
+        let world = WorldOptions { blocking_max, ..WorldOptions::default() };
+        let deployment = Deployment::start(seed, &clusters, (&config, world)).await?;
+        let (ledger, renewed_sets, is_writing, operations, violations, lines) = <_>::default();
+        Ok(Self {
+            deployment,
+            features,
+            plan: plan.clone(),
+            ledger,
+            renewed_sets,
+            is_writing,
+            operations,
+            violations,
+            lines,
+        })
+    }
 
-async fn play(&self, seed: Seed, rounds: u64) -> anyhow::Result<()> {
-self.note(&format!("{:?} with {} nodes", self.features, self.plan.nodes));
-Box::pin(self.set_up()).await.context("the setup failed")?;
-for round in 0..rounds {
-self.deployment.eventually(SETTLE_TIMEOUT, async || self.place_copies().await).await?;
-self.settle().await?;
-let seed = seed.of("round").with(round);
-let incident = match self.features.sites { 1 => Incident::Partition, _ => Incident::draw(seed, round + 1 == rounds) };
-self.note(&format!("round {round}: {incident:?} with the home {}", self.home()?.name));
-match incident {
-Incident::Restore => Box::pin(self.play_restore(round, seed)).await?,
-_ => Box::pin(self.play_round(round, incident, seed)).await?,
-}
-if !self.violations.borrow().is_empty() { break; }
-}
-Ok(())
-}
+    async fn play(&self, seed: Seed, rounds: u64) -> anyhow::Result<()> {
+        self.note(&format!("{:?} with {} nodes", self.features, self.plan.nodes));
+        Box::pin(self.set_up()).await.context("the setup failed")?;
+        for round in 0..rounds {
+            self.deployment.eventually(SETTLE_TIMEOUT, async || self.place_copies().await).await?;
+            self.settle().await?;
+            let seed = seed.of("round").with(round);
+            let incident = match self.features.sites {
+                1 => Incident::Partition,
+                _ => Incident::draw(seed, round + 1 == rounds),
+            };
+            self.note(&format!("round {round}: {incident:?} with the home {}", self.home()?.name));
+            match incident {
+                Incident::Restore => Box::pin(self.play_restore(round, seed)).await?,
+                _ => Box::pin(self.play_round(round, incident, seed)).await?,
+            }
+            if !self.violations.borrow().is_empty() {
+                break;
+            }
+        }
+        Ok(())
+    }
 
-async fn play_round(&self, round: u64, incident: Incident, seed: Seed) -> anyhow::Result<()> {
-let (sites, home, started) = (self.sites(), self.home()?, self.now());
-let (first, plan) = (&sites[0], self.plan_of_round(round));
-self.is_writing.set(true);
-let incidents = join(self.operate(incident, &home, seed), phases::inject_faults(&first.cluster, &plan));
-let mut tasks = vec![incidents.map(|_| self.is_writing.set(false)).boxed_local()];
-for site in &sites {
-tasks.push(self.run_client(site, seed.of(site.name)).boxed_local());
-tasks.push(self.watch_lag(site).boxed_local());
-}
-for member in (0..u64::from(plan.nodes)).filter(|_| plan.nodes > 1) {
-tasks.push(self.renew_sets(first, seed.of("sets").with(member)).boxed_local());
-tasks.push(self.read_sets(first, member).boxed_local());
-tasks.push(self.await_changes(first, seed.of("waits").with(member)).boxed_local());
-}
-join_all(tasks).await;
-phases::finish_membership_changes(&first.cluster, &plan).await?;
-if incident == Incident::Loss { self.destroy(&home, started); }
-self.reconnect();
-self.sites().iter().for_each(|site| phases::heal_all(&site.cluster));
-if incident == Incident::Loss { self.give_up(home.name).await?; }
-Box::pin(self.audit()).await?;
-if self.sites()[0].name == first.name {
-self.deployment.eventually(SETTLE_TIMEOUT, async || self.audit_sets(first).await).await?;
-}
-Ok(())
-}
+    async fn play_round(&self, round: u64, incident: Incident, seed: Seed) -> anyhow::Result<()> {
+        let (sites, home, started) = (self.sites(), self.home()?, self.now());
+        let (first, plan) = (&sites[0], self.plan_of_round(round));
+        self.is_writing.set(true);
+        let incidents =
+            join(self.operate(incident, &home, seed), phases::inject_faults(&first.cluster, &plan));
+        let mut tasks = vec![incidents.map(|_| self.is_writing.set(false)).boxed_local()];
+        for site in &sites {
+            tasks.push(self.run_client(site, seed.of(site.name)).boxed_local());
+            tasks.push(self.watch_lag(site).boxed_local());
+        }
+        for member in (0..u64::from(plan.nodes)).filter(|_| plan.nodes > 1) {
+            tasks.push(self.renew_sets(first, seed.of("sets").with(member)).boxed_local());
+            tasks.push(self.read_sets(first, member).boxed_local());
+            tasks.push(self.await_changes(first, seed.of("waits").with(member)).boxed_local());
+        }
+        join_all(tasks).await;
+        phases::finish_membership_changes(&first.cluster, &plan).await?;
+        if incident == Incident::Loss {
+            self.destroy(&home, started);
+        }
+        self.reconnect();
+        self.sites().iter().for_each(|site| phases::heal_all(&site.cluster));
+        if incident == Incident::Loss {
+            self.give_up(home.name).await?;
+        }
+        Box::pin(self.audit()).await?;
+        if self.sites()[0].name == first.name {
+            self.deployment
+                .eventually(SETTLE_TIMEOUT, async || self.audit_sets(first).await)
+                .await?;
+        }
+        Ok(())
+    }
 
-/// Plays a round, revokes a key, and then returns one site to its state from before both. The
-/// other sites have every write by then, so none may be lost.
-async fn play_restore(&self, round: u64, seed: Seed) -> anyhow::Result<()> {
-let (sites, key) = (self.sites(), format!("SIMULATIONREVOKED{round:03}"));
-// A cold copy cannot undo a change of the members.
-let candidates: Vec<&Site> = sites.iter().skip(self.plan.spares.into()).collect();
-let site = pick(seed.of("restored"), &candidates);
-self.deployment.eventually(SETTLE_TIMEOUT, async || site.create_key(&key).await).await?;
-let copy = site.cluster.cold_copy();
-site.start();
-Box::pin(self.play_round(round, Incident::Restore, seed)).await?;
-self.ledger.borrow_mut().revoked_keys.push(key.clone());
-site.command(|node| async move { node.registry().delete_credential(&key).await }).await?;
-self.pause(seed.of("revoked"), 2_000..5_000).await;
-self.note(&format!("{} is restored", site.name));
-site.cluster.restore(copy);
-site.start();
-self.count("restores");
-self.pause(seed.of("restarted"), 5_000..8_000).await;
-Box::pin(self.audit()).await
-}
+    /// Plays a round, revokes a key, and then returns one site to its state from before both. The
+    /// other sites have every write by then, so none may be lost.
+    async fn play_restore(&self, round: u64, seed: Seed) -> anyhow::Result<()> {
+        let (sites, key) = (self.sites(), format!("SIMULATIONREVOKED{round:03}"));
+        // A cold copy cannot undo a change of the members.
+        let candidates: Vec<&Site> = sites.iter().skip(self.plan.spares.into()).collect();
+        let site = pick(seed.of("restored"), &candidates);
+        self.deployment.eventually(SETTLE_TIMEOUT, async || site.create_key(&key).await).await?;
+        let copy = site.cluster.cold_copy();
+        site.start();
+        Box::pin(self.play_round(round, Incident::Restore, seed)).await?;
+        self.ledger.borrow_mut().revoked_keys.push(key.clone());
+        site.command(|node| async move { node.registry().delete_credential(&key).await }).await?;
+        self.pause(seed.of("revoked"), 2_000..5_000).await;
+        self.note(&format!("{} is restored", site.name));
+        site.cluster.restore(copy);
+        site.start();
+        self.count("restores");
+        self.pause(seed.of("restarted"), 5_000..8_000).await;
+        Box::pin(self.audit()).await
+    }
 
-/// Returns the plan with only the faults that start in one round.
-fn plan_of_round(&self, round: u64) -> Plan {
-let faults = self.plan.faults.iter().filter(|it| it.at_millis / ROUND_MILLIS == round);
-let faults = faults.map(|it| PlannedFault { at_millis: it.at_millis % ROUND_MILLIS, ..*it });
-Plan { faults: faults.collect(), ..self.plan.clone() }
-}
+    /// Returns the plan with only the faults that start in one round.
+    fn plan_of_round(&self, round: u64) -> Plan {
+        let faults = self.plan.faults.iter().filter(|it| it.at_millis / ROUND_MILLIS == round);
+        let faults =
+            faults.map(|it| PlannedFault { at_millis: it.at_millis % ROUND_MILLIS, ..*it });
+        Plan { faults: faults.collect(), ..self.plan.clone() }
+    }
 
-fn finish(self, seed: Seed, text: TextLog) -> Report {
-let (cluster, mut violations) = (&self.deployment.clusters[0].cluster, self.violations.take());
-violations.extend(self.deployment.shut_down());
-Report { seed, trace: cluster.world().trace().summary(), operations: self.operations.take(),
-passed: cluster.coverage().passed(), died: cluster.coverage().died(), violations,
-lines: if text == TextLog::On { self.lines.take() } else { Vec::new() } }
-}
+    fn finish(self, seed: Seed, text: TextLog) -> Report {
+        let (cluster, mut violations) =
+            (&self.deployment.clusters[0].cluster, self.violations.take());
+        violations.extend(self.deployment.shut_down());
+        Report {
+            seed,
+            trace: cluster.world().trace().summary(),
+            operations: self.operations.take(),
+            passed: cluster.coverage().passed(),
+            died: cluster.coverage().died(),
+            violations,
+            lines: if text == TextLog::On { self.lines.take() } else { Vec::new() },
+        }
+    }
 
-/// Returns the sites that have not been destroyed.
-fn sites(&self) -> Vec<Site> {
-let (sites, lost) = (&self.deployment.clusters[..self.features.sites], self.ledger.borrow().lost_site);
-sites.iter().filter(|site| Some(site.name) != lost).cloned().collect()
-}
+    /// Returns the sites that have not been destroyed.
+    fn sites(&self) -> Vec<Site> {
+        let (sites, lost) =
+            (&self.deployment.clusters[..self.features.sites], self.ledger.borrow().lost_site);
+        sites.iter().filter(|site| Some(site.name) != lost).cloned().collect()
+    }
 
-fn home(&self) -> anyhow::Result<Site> {
-let sites = self.sites();
-let home = placement_at(&sites[0], BUCKET)?.home;
-sites.into_iter().find(|site| site.name == home).context("the home does not exist")
-}
+    fn home(&self) -> anyhow::Result<Site> {
+        let sites = self.sites();
+        let home = placement_at(&sites[0], BUCKET)?.home;
+        sites.into_iter().find(|site| site.name == home).context("the home does not exist")
+    }
 
-fn backup(&self) -> &Site { &self.deployment.clusters[self.features.sites] }
+    fn backup(&self) -> &Site {
+        &self.deployment.clusters[self.features.sites]
+    }
 
-fn now(&self) -> Duration { self.deployment.time.elapsed() }
+    fn now(&self) -> Duration {
+        self.deployment.time.elapsed()
+    }
 
-async fn pause(&self, seed: Seed, millis: Range<u64>) {
-self.deployment.time.sleep(Duration::from_millis(seed.of("pause").between(millis.start, millis.end))).await;
-}
+    async fn pause(&self, seed: Seed, millis: Range<u64>) {
+        self.deployment
+            .time
+            .sleep(Duration::from_millis(seed.of("pause").between(millis.start, millis.end)))
+            .await;
+    }
 
-fn count(&self, operation: &'static str) { *self.operations.borrow_mut().entry(operation).or_default() += 1; }
+    fn count(&self, operation: &'static str) {
+        *self.operations.borrow_mut().entry(operation).or_default() += 1;
+    }
 
-/// Adds a line to the text log, and its hash to the trace.
-fn note(&self, text: &str) {
-let event = Event::at(World::node_id(1), "sites", fnv1a(text.as_bytes()), "noted");
-self.deployment.clusters[0].cluster.world().trace().record(event);
-self.lines.borrow_mut().push(format!("{:>9.3} {text}", self.now().as_secs_f64()));
-}
+    /// Adds a line to the text log, and its hash to the trace.
+    fn note(&self, text: &str) {
+        let event = Event::at(World::node_id(1), "sites", fnv1a(text.as_bytes()), "noted");
+        self.deployment.clusters[0].cluster.world().trace().record(event);
+        self.lines.borrow_mut().push(format!("{:>9.3} {text}", self.now().as_secs_f64()));
+    }
 
-/// Records the error of a check as a violation.
-fn judge(&self, check: anyhow::Result<()>) { self.violations.borrow_mut().extend(check.err().map(|error| format!("{error:#}"))); }
+    /// Records the error of a check as a violation.
+    fn judge(&self, check: anyhow::Result<()>) {
+        self.violations.borrow_mut().extend(check.err().map(|error| format!("{error:#}")));
+    }
 }

@@ -6,7 +6,9 @@ use anyhow::Context;
 
 use quorate_registry::KeyName;
 use quorate_registry::settings::{Placement, PlacementMode};
-use quorate_sync::sites::{FailoverRequest, Removal, SetPlacementRequest, SwitchKind, SwitchRequest};
+use quorate_sync::sites::{
+    FailoverRequest, Removal, SetPlacementRequest, SwitchKind, SwitchRequest,
+};
 
 use super::features::Feature;
 use super::ledger::{Isolation, Outcome};
@@ -18,166 +20,224 @@ use crate::sites::{Site, WEBHOOK};
 /// The main event of a round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Incident {
-/// The other sites cannot connect to one site, which can still connect to them.
-OneWayCut,
-/// One site is isolated, and the operator waits.
-Partition,
-/// The home is isolated and may crash, and another site takes over.
-Failover,
-Switch, Move,
-/// A site returns to a cold copy from the start of the round.
-Restore,
-/// The home is destroyed. This happens only in the last round.
-Loss,
+    /// The other sites cannot connect to one site, which can still connect to them.
+    OneWayCut,
+    /// One site is isolated, and the operator waits.
+    Partition,
+    /// The home is isolated and may crash, and another site takes over.
+    Failover,
+    Switch,
+    Move,
+    /// A site returns to a cold copy from the start of the round.
+    Restore,
+    /// The home is destroyed. This happens only in the last round.
+    Loss,
 }
 
 impl Incident {
-pub(super) fn draw(seed: Seed, is_last: bool) -> Self {
-match seed.of("incident").between(0, 9) {
-_ if is_last && seed.of("loss").happens(250) => Self::Loss,
-0 => Self::OneWayCut, 1 => Self::Partition, 2 => Self::Switch, 3 => Self::Move, 4 => Self::Restore, _ => Self::Failover,
-}
-}
+    pub(super) fn draw(seed: Seed, is_last: bool) -> Self {
+        match seed.of("incident").between(0, 9) {
+            _ if is_last && seed.of("loss").happens(250) => Self::Loss,
+            0 => Self::OneWayCut,
+            1 => Self::Partition,
+            2 => Self::Switch,
+            3 => Self::Move,
+            4 => Self::Restore,
+            _ => Self::Failover,
+        }
+    }
 }
 
 /// Returns the placement of `bucket` as `site` knows it.
 pub(super) fn placement_at(site: &Site, bucket: &str) -> anyhow::Result<Placement> {
-let bucket = site.node()?.registry().bucket(bucket).context("the bucket is missing")?;
-Ok(bucket.settings.placement.as_deref().cloned().unwrap_or_else(|| Placement::at(site.name)))
+    let bucket = site.node()?.registry().bucket(bucket).context("the bucket is missing")?;
+    Ok(bucket.settings.placement.as_deref().cloned().unwrap_or_else(|| Placement::at(site.name)))
 }
 
-async fn set_placement(site: &Site, bucket: &'static str, request: SetPlacementRequest) -> anyhow::Result<()> {
-site.command(|node| async move { node.placements().configure(bucket, request).await }).await.map(drop)
+async fn set_placement(
+    site: &Site,
+    bucket: &'static str,
+    request: SetPlacementRequest,
+) -> anyhow::Result<()> {
+    site.command(|node| async move { node.placements().configure(bucket, request).await })
+        .await
+        .map(drop)
 }
 
 impl Run {
-/// Gives both buckets a copy at every site.
-pub(super) async fn place_copies(&self) -> anyhow::Result<()> {
-let sites = self.sites();
-for bucket in [BUCKET, SECOND_BUCKET] {
-let placement = placement_at(&sites[0], bucket)?;
-if sites.iter().all(|site| placement.is_stored_at(site.name)) { continue; }
-let copies = sites.iter().map(|site| site.name.to_owned()).filter(|it| *it != placement.home);
-let mode = self.features.has(Feature::Active).then_some(PlacementMode::Active);
-set_placement(&sites[0], bucket, SetPlacementRequest { copies: Some(copies.collect()), mode, stale_reads: None }).await?;
-}
-Ok(())
-}
+    /// Gives both buckets a copy at every site.
+    pub(super) async fn place_copies(&self) -> anyhow::Result<()> {
+        let sites = self.sites();
+        for bucket in [BUCKET, SECOND_BUCKET] {
+            let placement = placement_at(&sites[0], bucket)?;
+            if sites.iter().all(|site| placement.is_stored_at(site.name)) {
+                continue;
+            }
+            let copies =
+                sites.iter().map(|site| site.name.to_owned()).filter(|it| *it != placement.home);
+            let mode = self.features.has(Feature::Active).then_some(PlacementMode::Active);
+            set_placement(
+                &sites[0],
+                bucket,
+                SetPlacementRequest { copies: Some(copies.collect()), mode, stale_reads: None },
+            )
+            .await?;
+        }
+        Ok(())
+    }
 
-/// Plays an incident while the clients write. `home` is the home at the start of the round.
-pub(super) async fn operate(&self, incident: Incident, home: &Site, seed: Seed) {
-self.disturb_targets(seed);
-self.pause(seed.of("before"), 2_000..5_000).await;
-if self.features.has(Feature::Encryption) && seed.of("rotation").happens(300) {
-let rotated = home.command(|node| async move { node.registry().rotate_key(&KeyName::usual()).await });
-self.report("rotations", rotated.await.map(drop));
-}
-let sites = self.sites();
-let others: Vec<&Site> = sites.iter().filter(|site| site.name != home.name).collect();
-if !others.is_empty() {
-let other = pick(seed.of("other"), &others);
-let victim = pick(seed.of("victim"), &[home, home, other]);
-match incident {
-Incident::OneWayCut => sites.iter().for_each(|it| self.deployment.internet.cut(it.name, victim.name)),
-Incident::Partition => self.isolate(victim),
-Incident::Failover | Incident::Loss => Box::pin(self.split_brain(home, other, seed)).await,
-Incident::Switch => self.report("switches", switch(victim, other, SwitchKind::Switch).await),
-Incident::Move => self.report("moves", switch(victim, other, SwitchKind::Move).await),
-Incident::Restore => {}
-}
-}
-self.pause(seed.of("after"), 5_000..12_000).await;
-if incident != Incident::Loss && seed.of("early").happens(500) {
-self.reconnect();
-self.pause(seed.of("healed"), 1_000..4_000).await;
-}
-}
+    /// Plays an incident while the clients write. `home` is the home at the start of the round.
+    pub(super) async fn operate(&self, incident: Incident, home: &Site, seed: Seed) {
+        self.disturb_targets(seed);
+        self.pause(seed.of("before"), 2_000..5_000).await;
+        if self.features.has(Feature::Encryption) && seed.of("rotation").happens(300) {
+            let rotated = home
+                .command(|node| async move { node.registry().rotate_key(&KeyName::usual()).await });
+            self.report("rotations", rotated.await.map(drop));
+        }
+        let sites = self.sites();
+        let others: Vec<&Site> = sites.iter().filter(|site| site.name != home.name).collect();
+        if !others.is_empty() {
+            let other = pick(seed.of("other"), &others);
+            let victim = pick(seed.of("victim"), &[home, home, other]);
+            match incident {
+                Incident::OneWayCut => {
+                    sites.iter().for_each(|it| self.deployment.internet.cut(it.name, victim.name))
+                }
+                Incident::Partition => self.isolate(victim),
+                Incident::Failover | Incident::Loss => {
+                    Box::pin(self.split_brain(home, other, seed)).await
+                }
+                Incident::Switch => {
+                    self.report("switches", switch(victim, other, SwitchKind::Switch).await)
+                }
+                Incident::Move => {
+                    self.report("moves", switch(victim, other, SwitchKind::Move).await)
+                }
+                Incident::Restore => {}
+            }
+        }
+        self.pause(seed.of("after"), 5_000..12_000).await;
+        if incident != Incident::Loss && seed.of("early").happens(500) {
+            self.reconnect();
+            self.pause(seed.of("healed"), 1_000..4_000).await;
+        }
+    }
 
-fn disturb_targets(&self, seed: Seed) {
-let internet = &self.deployment.internet;
-internet.lose_responses(pick(seed.of("losses"), &[0, 0, 30]));
-for target in ["backup", WEBHOOK].into_iter().filter(|it| seed.of(it).happens(400)) {
-self.note(&format!("{target} is down"));
-self.sites().iter().for_each(|site| internet.cut(site.name, target));
-}
-}
+    fn disturb_targets(&self, seed: Seed) {
+        let internet = &self.deployment.internet;
+        internet.lose_responses(pick(seed.of("losses"), &[0, 0, 30]));
+        for target in ["backup", WEBHOOK].into_iter().filter(|it| seed.of(it).happens(400)) {
+            self.note(&format!("{target} is down"));
+            self.sites().iter().for_each(|site| internet.cut(site.name, target));
+        }
+    }
 
-/// Records the result of a command, which may fail during an incident.
-fn report(&self, command: &'static str, result: anyhow::Result<()>) {
-match result {
-Ok(()) => { self.count(command); self.note(&format!("{command}: done")); }
-Err(error) => self.note(&format!("{command}: {error:#}")),
-}
-}
+    /// Records the result of a command, which may fail during an incident.
+    fn report(&self, command: &'static str, result: anyhow::Result<()>) {
+        match result {
+            Ok(()) => {
+                self.count(command);
+                self.note(&format!("{command}: done"));
+            }
+            Err(error) => self.note(&format!("{command}: {error:#}")),
+        }
+    }
 
-fn isolate(&self, site: &Site) {
-self.note(&format!("{} is isolated", site.name));
-for other in self.sites() {
-self.deployment.internet.cut(site.name, other.name);
-self.deployment.internet.cut(other.name, site.name);
-}
-self.ledger.borrow_mut().isolations.push(Isolation { site: site.name, time: self.now()..Duration::MAX });
-}
+    fn isolate(&self, site: &Site) {
+        self.note(&format!("{} is isolated", site.name));
+        for other in self.sites() {
+            self.deployment.internet.cut(site.name, other.name);
+            self.deployment.internet.cut(other.name, site.name);
+        }
+        self.ledger
+            .borrow_mut()
+            .isolations
+            .push(Isolation { site: site.name, time: self.now()..Duration::MAX });
+    }
 
-/// Ends all faults between the clusters.
-pub(super) fn reconnect(&self) {
-self.note("the network is healed");
-self.deployment.internet.heal();
-for isolation in &mut self.ledger.borrow_mut().isolations { isolation.time.end = isolation.time.end.min(self.now()); }
-}
+    /// Ends all faults between the clusters.
+    pub(super) fn reconnect(&self) {
+        self.note("the network is healed");
+        self.deployment.internet.heal();
+        for isolation in &mut self.ledger.borrow_mut().isolations {
+            isolation.time.end = isolation.time.end.min(self.now());
+        }
+    }
 
-/// Fails the home over while it may still be running and may have an operator of its own.
-async fn split_brain(&self, home: &Site, survivor: &Site, seed: Seed) {
-self.isolate(home);
-self.pause(seed.of("alone"), 1_000..5_000).await;
-match seed.of("home").between(0, 6) {
-0 | 1 => { self.note("the home crashes"); home.kill(); }
-2 => {
-let none = SetPlacementRequest { copies: Some(Vec::new()), ..<_>::default() };
-self.report("dropped copies", set_placement(home, BUCKET, none).await);
-}
-3 => self.report("mutual failovers", self.fail_over(survivor.name, home).await),
-_ => {}
-}
-self.report("failovers", self.fail_over(home.name, survivor).await);
-}
+    /// Fails the home over while it may still be running and may have an operator of its own.
+    async fn split_brain(&self, home: &Site, survivor: &Site, seed: Seed) {
+        self.isolate(home);
+        self.pause(seed.of("alone"), 1_000..5_000).await;
+        match seed.of("home").between(0, 6) {
+            0 | 1 => {
+                self.note("the home crashes");
+                home.kill();
+            }
+            2 => {
+                let none = SetPlacementRequest { copies: Some(Vec::new()), ..<_>::default() };
+                self.report("dropped copies", set_placement(home, BUCKET, none).await);
+            }
+            3 => self.report("mutual failovers", self.fail_over(survivor.name, home).await),
+            _ => {}
+        }
+        self.report("failovers", self.fail_over(home.name, survivor).await);
+    }
 
-async fn fail_over(&self, failed: &'static str, at: &Site) -> anyhow::Result<()> {
-self.note(&format!("{} fails {failed} over", at.name));
-let request = FailoverRequest { site: failed.to_owned(), force: true, ..<_>::default() };
-loop {
-let request = request.clone();
-let report = at.command(|node| async move { node.placements().fail_over(request).await }).await?;
-self.judge(self.check_failover_plan(&report));
-if report.finished { return Ok(()); }
-}
-}
+    async fn fail_over(&self, failed: &'static str, at: &Site) -> anyhow::Result<()> {
+        self.note(&format!("{} fails {failed} over", at.name));
+        let request = FailoverRequest { site: failed.to_owned(), force: true, ..<_>::default() };
+        loop {
+            let request = request.clone();
+            let report = at
+                .command(|node| async move { node.placements().fail_over(request).await })
+                .await?;
+            self.judge(self.check_failover_plan(&report));
+            if report.finished {
+                return Ok(());
+            }
+        }
+    }
 
-/// Destroys a site, together with the writes that it has accepted since `since`.
-pub(super) fn destroy(&self, site: &Site, since: Duration) {
-site.kill();
-let mut ledger = self.ledger.borrow_mut();
-ledger.lost_site = Some(site.name);
-let at_risk = ledger.writes.iter_mut().filter(|it| it.site == site.name && it.time.end >= since);
-at_risk.filter(|it| it.is_acknowledged()).for_each(|it| it.outcome = Outcome::Unknown);
-}
+    /// Destroys a site, together with the writes that it has accepted since `since`.
+    pub(super) fn destroy(&self, site: &Site, since: Duration) {
+        site.kill();
+        let mut ledger = self.ledger.borrow_mut();
+        ledger.lost_site = Some(site.name);
+        let at_risk =
+            ledger.writes.iter_mut().filter(|it| it.site == site.name && it.time.end >= since);
+        at_risk.filter(|it| it.is_acknowledged()).for_each(|it| it.outcome = Outcome::Unknown);
+    }
 
-/// Follows the runbook for a site that does not return.
-pub(super) async fn give_up(&self, lost: &'static str) -> anyhow::Result<()> {
-let survivor = &self.sites()[0];
-let remove = async || {
-self.fail_over(lost, survivor).await?;
-survivor.command(|node| async move { node.sites().remove(lost, Removal::AbandonBuckets).await }).await
-};
-self.count("losses");
-self.deployment.eventually(SETTLE_TIMEOUT, remove).await.context("cannot remove the lost site")
-}
+    /// Follows the runbook for a site that does not return.
+    pub(super) async fn give_up(&self, lost: &'static str) -> anyhow::Result<()> {
+        let survivor = &self.sites()[0];
+        let remove = async || {
+            self.fail_over(lost, survivor).await?;
+            survivor
+                .command(
+                    |node| async move { node.sites().remove(lost, Removal::AbandonBuckets).await },
+                )
+                .await
+        };
+        self.count("losses");
+        self.deployment
+            .eventually(SETTLE_TIMEOUT, remove)
+            .await
+            .context("cannot remove the lost site")
+    }
 }
 
 async fn switch(at: &Site, to: &Site, kind: SwitchKind) -> anyhow::Result<()> {
-let request = SwitchRequest { to: to.name.to_owned(), timeout_seconds: Some(10), abort_uploads: true, compare_first: false };
-at.command(|node| async move {
-while !node.placements().switch(BUCKET, kind, request.clone()).await?.finished {}
-anyhow::Ok(())
-}).await
+    let request = SwitchRequest {
+        to: to.name.to_owned(),
+        timeout_seconds: Some(10),
+        abort_uploads: true,
+        compare_first: false,
+    };
+    at.command(|node| async move {
+        while !node.placements().switch(BUCKET, kind, request.clone()).await?.finished {}
+        anyhow::Ok(())
+    })
+    .await
 }

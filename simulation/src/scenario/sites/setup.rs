@@ -18,106 +18,145 @@ use crate::sites::{ACCESS_KEY, REGION, SECRET_KEY, Site, WEBHOOK};
 const ORIGIN: &str = "origin";
 
 async fn create_bucket(site: &Site, bucket: &str) -> anyhow::Result<()> {
-site.client(0).s3_ok(bucket, S3Request::bucket(Method::PUT)).await.map(drop)
+    site.client(0).s3_ok(bucket, S3Request::bucket(Method::PUT)).await.map(drop)
 }
 
 /// Sets the subresource `name` of [`BUCKET`] to the document `<{root}Configuration>`.
 async fn configure(site: &Site, (name, root): (&str, &str), xml: &str) -> anyhow::Result<()> {
-let xml = format!("<{root}Configuration>{xml}</{root}Configuration>");
-let request = S3Request::bucket(Method::PUT).query(name, "").bytes(xml);
-site.client(0).s3_ok(BUCKET, request).await.map(drop).with_context(|| format!("cannot set {name}"))
+    let xml = format!("<{root}Configuration>{xml}</{root}Configuration>");
+    let request = S3Request::bucket(Method::PUT).query(name, "").bytes(xml);
+    site.client(0)
+        .s3_ok(BUCKET, request)
+        .await
+        .map(drop)
+        .with_context(|| format!("cannot set {name}"))
 }
 
 async fn add_target(site: &Site, target: Target) -> anyhow::Result<String> {
-Ok(site.command(|node| async move { node.registry().add_target(target).await }).await?.arn())
+    Ok(site.command(|node| async move { node.registry().add_target(target).await }).await?.arn())
 }
 
 /// Returns the target for a bucket of the backup cluster.
 fn s3_target(name: &str, bucket: &str) -> anyhow::Result<Target> {
-let s3 = RemoteBucket { bucket: bucket.to_owned(), region: REGION.to_owned(), access_key_id: ACCESS_KEY.to_owned(), secret_access_key: Secret(SECRET_KEY.to_owned()) };
-Ok(Target { s3: Some(s3), ..Target::new(name, "https://backup-1".parse()?) })
+    let s3 = RemoteBucket {
+        bucket: bucket.to_owned(),
+        region: REGION.to_owned(),
+        access_key_id: ACCESS_KEY.to_owned(),
+        secret_access_key: Secret(SECRET_KEY.to_owned()),
+    };
+    Ok(Target { s3: Some(s3), ..Target::new(name, "https://backup-1".parse()?) })
 }
 
 impl Run {
-pub(super) async fn set_up(&self) -> anyhow::Result<()> {
-self.deployment.join(self.features.sites).await?;
-let sites = self.sites();
-let home = &sites[0];
-create_bucket(home, BUCKET).await?;
-create_bucket(&sites[sites.len() - 1], SECOND_BUCKET).await?;
-if self.features.has(Feature::Import) { self.import(home).await.context("cannot import")?; }
-self.set_versioning(home).await?;
-self.set_rules(home).await?;
-for (bucket, mode) in [(SIBLINGS, "siblings"), (REGISTERS, "strong")] {
-let created = home.client(0).kv((Method::PUT, &format!("{bucket}?kv={mode}")), &[], "").await?;
-ensure!(created.status.is_success(), "cannot create {bucket}: {:?}", created.body);
-}
-for site in sites.iter().filter(|_| self.features.has(Feature::TakenNames)) {
-create_bucket(home, &format!("quorate-conflicts-{}", site.name)).await?;
-}
-Ok(())
-}
+    pub(super) async fn set_up(&self) -> anyhow::Result<()> {
+        self.deployment.join(self.features.sites).await?;
+        let sites = self.sites();
+        let home = &sites[0];
+        create_bucket(home, BUCKET).await?;
+        create_bucket(&sites[sites.len() - 1], SECOND_BUCKET).await?;
+        if self.features.has(Feature::Import) {
+            self.import(home).await.context("cannot import")?;
+        }
+        self.set_versioning(home).await?;
+        self.set_rules(home).await?;
+        for (bucket, mode) in [(SIBLINGS, "siblings"), (REGISTERS, "strong")] {
+            let created =
+                home.client(0).kv((Method::PUT, &format!("{bucket}?kv={mode}")), &[], "").await?;
+            ensure!(created.status.is_success(), "cannot create {bucket}: {:?}", created.body);
+        }
+        for site in sites.iter().filter(|_| self.features.has(Feature::TakenNames)) {
+            create_bucket(home, &format!("quorate-conflicts-{}", site.name)).await?;
+        }
+        Ok(())
+    }
 
-async fn set_versioning(&self, site: &Site) -> anyhow::Result<()> {
-let versioning = self.features.versioning;
-if versioning != Versioning::Never {
-configure(site, ("versioning", "Versioning"), &format!("<Status>{versioning:?}</Status>")).await?;
-}
-if self.features.has(Feature::Locks) {
-configure(site, ("object-lock", "ObjectLock"), "<ObjectLockEnabled>Enabled</ObjectLockEnabled>").await?;
-}
-Ok(())
-}
+    async fn set_versioning(&self, site: &Site) -> anyhow::Result<()> {
+        let versioning = self.features.versioning;
+        if versioning != Versioning::Never {
+            configure(
+                site,
+                ("versioning", "Versioning"),
+                &format!("<Status>{versioning:?}</Status>"),
+            )
+            .await?;
+        }
+        if self.features.has(Feature::Locks) {
+            configure(
+                site,
+                ("object-lock", "ObjectLock"),
+                "<ObjectLockEnabled>Enabled</ObjectLockEnabled>",
+            )
+            .await?;
+        }
+        Ok(())
+    }
 
-async fn set_rules(&self, home: &Site) -> anyhow::Result<()> {
-if self.features.has(Feature::Lifecycle) {
-let rule = format!("<Rule><Status>Enabled</Status><Filter><Prefix>{EXPIRING}</Prefix></Filter>\
+    async fn set_rules(&self, home: &Site) -> anyhow::Result<()> {
+        if self.features.has(Feature::Lifecycle) {
+            let rule = format!(
+                "<Rule><Status>Enabled</Status><Filter><Prefix>{EXPIRING}</Prefix></Filter>\
                  <Expiration><Days>{EXPIRY_DAYS}</Days></Expiration><NoncurrentVersionExpiration>\
-                 <NoncurrentDays>3</NoncurrentDays></NoncurrentVersionExpiration></Rule>");
-configure(home, ("lifecycle", "Lifecycle"), &rule).await?;
-}
-if self.features.has(Feature::Events) {
-let arn = add_target(home, Target::new("hook", format!("https://{WEBHOOK}/").parse()?)).await?;
-let rule = format!("<QueueConfiguration><Queue>{arn}</Queue><Event>s3:ObjectCreated:*</Event>\
-                 <Event>s3:ObjectRemoved:*</Event></QueueConfiguration>");
-configure(home, ("notification", "Notification"), &rule).await?;
-}
-if self.features.has(Feature::Backup) { self.add_backup(home).await?; }
-Ok(())
-}
+                 <NoncurrentDays>3</NoncurrentDays></NoncurrentVersionExpiration></Rule>"
+            );
+            configure(home, ("lifecycle", "Lifecycle"), &rule).await?;
+        }
+        if self.features.has(Feature::Events) {
+            let arn = add_target(home, Target::new("hook", format!("https://{WEBHOOK}/").parse()?))
+                .await?;
+            let rule = format!(
+                "<QueueConfiguration><Queue>{arn}</Queue><Event>s3:ObjectCreated:*</Event>\
+                 <Event>s3:ObjectRemoved:*</Event></QueueConfiguration>"
+            );
+            configure(home, ("notification", "Notification"), &rule).await?;
+        }
+        if self.features.has(Feature::Backup) {
+            self.add_backup(home).await?;
+        }
+        Ok(())
+    }
 
-async fn add_backup(&self, home: &Site) -> anyhow::Result<()> {
-create_bucket(self.backup(), BUCKET).await?;
-if !self.features.has(Feature::PlainBackup) { self.set_versioning(self.backup()).await?; }
-let arn = add_target(home, s3_target("backup", BUCKET)?).await?;
-let deletions = if self.features.replicates_version_deletions() { "Enabled" } else { "Disabled" };
-let rule = format!("<Role></Role><Rule><Status>Enabled</Status><Priority>1</Priority><Filter></Filter>\
+    async fn add_backup(&self, home: &Site) -> anyhow::Result<()> {
+        create_bucket(self.backup(), BUCKET).await?;
+        if !self.features.has(Feature::PlainBackup) {
+            self.set_versioning(self.backup()).await?;
+        }
+        let arn = add_target(home, s3_target("backup", BUCKET)?).await?;
+        let deletions =
+            if self.features.replicates_version_deletions() { "Enabled" } else { "Disabled" };
+        let rule = format!(
+            "<Role></Role><Rule><Status>Enabled</Status><Priority>1</Priority><Filter></Filter>\
              <DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>\
              <DeleteReplication><Status>{deletions}</Status></DeleteReplication>\
              <ExistingObjectReplication><Status>Enabled</Status></ExistingObjectReplication>\
-             <Destination><Bucket>{arn}</Bucket></Destination></Rule>");
-configure(home, ("replication", "Replication"), &rule).await
-}
+             <Destination><Bucket>{arn}</Bucket></Destination></Rule>"
+        );
+        configure(home, ("replication", "Replication"), &rule).await
+    }
 
-/// Imports the first objects. A bucket cannot get a copy until its import has finished.
-async fn import(&self, home: &Site) -> anyhow::Result<()> {
-create_bucket(self.backup(), ORIGIN).await?;
-for key in ["key0", "key1", "key2"] {
-let id = self.begin(home, Action::Put(100), (key.to_owned(), Some("null".to_owned()))).id;
-self.backup().client(0).s3_ok(ORIGIN, S3Request::new(Method::PUT, key).bytes(data_of(id, 100))).await?;
-let write = &mut self.ledger.borrow_mut().writes[id];
-(write.outcome, write.terms, write.time.end) = (Outcome::Acknowledged, 0..=0, self.now());
-}
-add_target(home, s3_target(ORIGIN, ORIGIN)?).await?;
-let services = home.services()?;
-let importer = services.importer().context("no importer")?;
-let bucket = || services.node().registry().bucket(BUCKET).context("no bucket");
-Box::pin(importer.start(&*bucket()?, ORIGIN, ImportOptions::default())).await?;
-let finish = async || {
-let requested = importer.finish(&*bucket()?).await.map(drop);
-ensure!(bucket()?.settings.subscriptions.is_empty(), "still importing: {requested:?}");
-Ok(())
-};
-self.deployment.eventually(SETTLE_TIMEOUT, finish).await
-}
+    /// Imports the first objects. A bucket cannot get a copy until its import has finished.
+    async fn import(&self, home: &Site) -> anyhow::Result<()> {
+        create_bucket(self.backup(), ORIGIN).await?;
+        for key in ["key0", "key1", "key2"] {
+            let id =
+                self.begin(home, Action::Put(100), (key.to_owned(), Some("null".to_owned()))).id;
+            self.backup()
+                .client(0)
+                .s3_ok(ORIGIN, S3Request::new(Method::PUT, key).bytes(data_of(id, 100)))
+                .await?;
+            let write = &mut self.ledger.borrow_mut().writes[id];
+            (write.outcome, write.terms, write.time.end) =
+                (Outcome::Acknowledged, 0..=0, self.now());
+        }
+        add_target(home, s3_target(ORIGIN, ORIGIN)?).await?;
+        let services = home.services()?;
+        let importer = services.importer().context("no importer")?;
+        let bucket = || services.node().registry().bucket(BUCKET).context("no bucket");
+        Box::pin(importer.start(&*bucket()?, ORIGIN, ImportOptions::default())).await?;
+        let finish = async || {
+            let requested = importer.finish(&*bucket()?).await.map(drop);
+            ensure!(bucket()?.settings.subscriptions.is_empty(), "still importing: {requested:?}");
+            Ok(())
+        };
+        self.deployment.eventually(SETTLE_TIMEOUT, finish).await
+    }
 }

@@ -25,134 +25,199 @@ const RETENTION: &str = "<Retention><Mode>COMPLIANCE</Mode>\
     <RetainUntilDate>2090-01-01T00:00:00Z</RetainUntilDate></Retention>";
 
 impl Run {
-/// Sends requests to `site` until the round ends.
-pub(super) async fn run_client(&self, site: &Site, seed: Seed) {
-for seed in (0..u64::MAX).map(|number| seed.with(number)) {
-self.pause(seed, 100..1_200).await;
-if !self.is_writing.get() { return; }
-let prefix = pick(seed.of("prefix"), &["", EXPIRING]);
-let key = format!("{prefix}key{}", seed.of("key").between(0, self.plan.keys.into()));
-match self.draw_action(seed) {
-None => self.read(site.client(seed.0), &key).await,
-Some(action @ (Action::Put(_) | Action::Delete)) => self.write(site, seed, action, (key, None)).await,
-Some(action) => if let Some(version) = self.draw_version(seed) { self.write(site, seed, action, version).await; },
-}
-}
-}
+    /// Sends requests to `site` until the round ends.
+    pub(super) async fn run_client(&self, site: &Site, seed: Seed) {
+        for seed in (0..u64::MAX).map(|number| seed.with(number)) {
+            self.pause(seed, 100..1_200).await;
+            if !self.is_writing.get() {
+                return;
+            }
+            let prefix = pick(seed.of("prefix"), &["", EXPIRING]);
+            let key = format!("{prefix}key{}", seed.of("key").between(0, self.plan.keys.into()));
+            match self.draw_action(seed) {
+                None => self.read(site.client(seed.0), &key).await,
+                Some(action @ (Action::Put(_) | Action::Delete)) => {
+                    self.write(site, seed, action, (key, None)).await
+                }
+                Some(action) => {
+                    if let Some(version) = self.draw_version(seed) {
+                        self.write(site, seed, action, version).await;
+                    }
+                }
+            }
+        }
+    }
 
-/// Returns the next write, or `None` for a read.
-fn draw_action(&self, seed: Seed) -> Option<Action> {
-let mut actions = vec![None, Some(Action::Delete)];
-actions.extend(SIZES.map(|lines| Some(Action::Put(lines))));
-let optional: [(bool, &[Action]); 3] = [
-(self.features.keeps_versions(), &[Action::DeleteVersion]),
-(self.features.has(Feature::Tags), &[Action::Tag, Action::Tag]),
-(self.features.has(Feature::Locks), &[Action::Retain, Action::Hold, Action::Release]),
-];
-actions.extend(optional.iter().filter(|it| it.0).flat_map(|it| it.1).copied().map(Some));
-pick(seed.of("action"), &actions)
-}
+    /// Returns the next write, or `None` for a read.
+    fn draw_action(&self, seed: Seed) -> Option<Action> {
+        let mut actions = vec![None, Some(Action::Delete)];
+        actions.extend(SIZES.map(|lines| Some(Action::Put(lines))));
+        let optional: [(bool, &[Action]); 3] = [
+            (self.features.keeps_versions(), &[Action::DeleteVersion]),
+            (self.features.has(Feature::Tags), &[Action::Tag, Action::Tag]),
+            (self.features.has(Feature::Locks), &[Action::Retain, Action::Hold, Action::Release]),
+        ];
+        actions.extend(optional.iter().filter(|it| it.0).flat_map(|it| it.1).copied().map(Some));
+        pick(seed.of("action"), &actions)
+    }
 
-/// Returns a recent version that all sites may know.
-fn draw_version(&self, seed: Seed) -> Option<(String, Option<String>)> {
-let (ledger, now) = (self.ledger.borrow(), self.now());
-let is_shared = |write: &&Write| !self.sites().iter().any(|it| ledger.is_hidden_from(write, it.name, now));
-let puts = ledger.writes.iter().rev().filter(|it| it.is_put() && it.is_acknowledged());
-let recent: Vec<&Write> = puts.filter(is_shared).take(CONTESTED_VERSIONS).collect();
-let put = (!recent.is_empty()).then(|| pick(seed.of("version"), &recent))?;
-Some((put.key.clone(), put.version.clone()))
-}
+    /// Returns a recent version that all sites may know.
+    fn draw_version(&self, seed: Seed) -> Option<(String, Option<String>)> {
+        let (ledger, now) = (self.ledger.borrow(), self.now());
+        let is_shared = |write: &&Write| {
+            !self.sites().iter().any(|it| ledger.is_hidden_from(write, it.name, now))
+        };
+        let puts = ledger.writes.iter().rev().filter(|it| it.is_put() && it.is_acknowledged());
+        let recent: Vec<&Write> = puts.filter(is_shared).take(CONTESTED_VERSIONS).collect();
+        let put = (!recent.is_empty()).then(|| pick(seed.of("version"), &recent))?;
+        Some((put.key.clone(), put.version.clone()))
+    }
 
-async fn read(&self, client: Client, key: &str) {
-if let Ok(response) = client.s3_ok(BUCKET, S3Request::new(Method::GET, key)).await {
-self.count("reads");
-self.judge(self.ledger.borrow().identify(key, &response.body).map(drop));
-}
-}
+    async fn read(&self, client: Client, key: &str) {
+        if let Ok(response) = client.s3_ok(BUCKET, S3Request::new(Method::GET, key)).await {
+            self.count("reads");
+            self.judge(self.ledger.borrow().identify(key, &response.body).map(drop));
+        }
+    }
 
-/// Adds a write with an unknown outcome to the ledger.
-pub(super) fn begin(&self, site: &Site, action: Action, (key, version): (String, Option<String>)) -> Write {
-let writes = &mut self.ledger.borrow_mut().writes;
-let write = Write { id: writes.len(), key, action, version, etag: None, site: site.name, terms: 0..=u64::MAX, time: self.now()..Duration::MAX, outcome: Outcome::Unknown };
-writes.push(write.clone());
-write
-}
+    /// Adds a write with an unknown outcome to the ledger.
+    pub(super) fn begin(
+        &self,
+        site: &Site,
+        action: Action,
+        (key, version): (String, Option<String>),
+    ) -> Write {
+        let writes = &mut self.ledger.borrow_mut().writes;
+        let write = Write {
+            id: writes.len(),
+            key,
+            action,
+            version,
+            etag: None,
+            site: site.name,
+            terms: 0..=u64::MAX,
+            time: self.now()..Duration::MAX,
+            outcome: Outcome::Unknown,
+        };
+        writes.push(write.clone());
+        write
+    }
 
-async fn write(&self, site: &Site, seed: Seed, action: Action, subject: (String, Option<String>)) {
-if site.node().is_err() { return; }
-let (sites, mut write) = (self.sites(), self.begin(site, action, subject));
-let terms: Vec<_> = sites.iter().map(|site| terms_at(site).min().unwrap_or(0)).collect();
-let response = Box::pin(self.send(&site.client(seed.0), seed, &write)).await;
-write.time.end = self.now();
-match response {
-Ok(response) if response.status.is_success() => {
-let server = response.header("x-quorate-served-by").unwrap_or(site.name.to_owned());
-for (site, before) in sites.iter().zip(terms).filter(|(it, _)| it.name == server) {
-(write.site, write.terms) = (site.name, before..=terms_at(site).max().unwrap_or(u64::MAX));
-}
-write.version = write.version.or(response.header("x-amz-version-id"));
-write.etag = response.header("etag").map(|etag| etag.replace('"', ""));
-write.outcome = Outcome::Acknowledged;
-self.count("acknowledged");
-}
-Ok(response) if response.status.is_client_error() || response.header("x-quorate-outcome").as_deref() == Some("none") => {
-write.outcome = Outcome::Rejected;
-self.count("rejected");
-}
-_ => { write.time.end += LATE_EFFECT; self.count("unknown"); }
-}
-self.note(&format!("{write:?}"));
-let id = write.id;
-self.ledger.borrow_mut().writes[id] = write;
-}
+    async fn write(
+        &self,
+        site: &Site,
+        seed: Seed,
+        action: Action,
+        subject: (String, Option<String>),
+    ) {
+        if site.node().is_err() {
+            return;
+        }
+        let (sites, mut write) = (self.sites(), self.begin(site, action, subject));
+        let terms: Vec<_> = sites.iter().map(|site| terms_at(site).min().unwrap_or(0)).collect();
+        let response = Box::pin(self.send(&site.client(seed.0), seed, &write)).await;
+        write.time.end = self.now();
+        match response {
+            Ok(response) if response.status.is_success() => {
+                let server = response.header("x-quorate-served-by").unwrap_or(site.name.to_owned());
+                for (site, before) in sites.iter().zip(terms).filter(|(it, _)| it.name == server) {
+                    (write.site, write.terms) =
+                        (site.name, before..=terms_at(site).max().unwrap_or(u64::MAX));
+                }
+                write.version = write.version.or(response.header("x-amz-version-id"));
+                write.etag = response.header("etag").map(|etag| etag.replace('"', ""));
+                write.outcome = Outcome::Acknowledged;
+                self.count("acknowledged");
+            }
+            Ok(response)
+                if response.status.is_client_error()
+                    || response.header("x-quorate-outcome").as_deref() == Some("none") =>
+            {
+                write.outcome = Outcome::Rejected;
+                self.count("rejected");
+            }
+            _ => {
+                write.time.end += LATE_EFFECT;
+                self.count("unknown");
+            }
+        }
+        self.note(&format!("{write:?}"));
+        let id = write.id;
+        self.ledger.borrow_mut().writes[id] = write;
+    }
 
-async fn send(&self, client: &Client, seed: Seed, write: &Write) -> anyhow::Result<HttpResponse> {
-let request = |method| S3Request::new(method, &write.key).optional_query("versionId", write.version.as_deref());
-let set = |name, xml: String| request(Method::PUT).query(name, "").bytes(xml);
-let hold = |status| set("legal-hold", format!("<LegalHold><Status>{status}</Status></LegalHold>"));
-let request = match write.action {
-Action::Put(lines) => return self.put(client, seed, &write.key, data_of(write.id, lines)).await,
-Action::Delete | Action::DeleteVersion => request(Method::DELETE),
-Action::Tag => {
-let tag = format!("<Tag><Key>write</Key><Value>{}</Value></Tag>", write.id);
-set("tagging", format!("<Tagging><TagSet>{tag}</TagSet></Tagging>"))
-}
-Action::Retain => set("retention", RETENTION.to_owned()),
-Action::Hold => hold("ON"),
-Action::Release => hold("OFF"),
-};
-client.s3(BUCKET, request).await
-}
+    async fn send(
+        &self,
+        client: &Client,
+        seed: Seed,
+        write: &Write,
+    ) -> anyhow::Result<HttpResponse> {
+        let request = |method| {
+            S3Request::new(method, &write.key).optional_query("versionId", write.version.as_deref())
+        };
+        let set = |name, xml: String| request(Method::PUT).query(name, "").bytes(xml);
+        let hold =
+            |status| set("legal-hold", format!("<LegalHold><Status>{status}</Status></LegalHold>"));
+        let request = match write.action {
+            Action::Put(lines) => {
+                return self.put(client, seed, &write.key, data_of(write.id, lines)).await;
+            }
+            Action::Delete | Action::DeleteVersion => request(Method::DELETE),
+            Action::Tag => {
+                let tag = format!("<Tag><Key>write</Key><Value>{}</Value></Tag>", write.id);
+                set("tagging", format!("<Tagging><TagSet>{tag}</TagSet></Tagging>"))
+            }
+            Action::Retain => set("retention", RETENTION.to_owned()),
+            Action::Hold => hold("ON"),
+            Action::Release => hold("OFF"),
+        };
+        client.s3(BUCKET, request).await
+    }
 
-async fn put(&self, client: &Client, seed: Seed, key: &str, data: String) -> anyhow::Result<HttpResponse> {
-let uses = |feature| self.features.has(feature) && seed.of(&format!("{feature:?}")).happens(300);
-let request = |method| S3Request::new(method, key);
-let create = |method| match uses(Feature::Encryption) {
-true => request(method).header("x-amz-server-side-encryption", "AES256"),
-false => request(method),
-};
-if uses(Feature::Appends) && let Ok(current) = client.s3_ok(BUCKET, request(Method::GET)).await {
-let append = request(Method::PUT).header("x-amz-write-offset-bytes", current.body.len().to_string());
-return client.s3(BUCKET, append.bytes(data)).await;
-}
-if !uses(Feature::Multipart) { return client.s3(BUCKET, create(Method::PUT).bytes(data)).await; }
-let created = client.s3_ok(BUCKET, create(Method::POST).query("uploads", "")).await?;
-let upload = created.elements("UploadId").pop().context("no upload ID")?;
-let part = request(Method::PUT).query("partNumber", "1").query("uploadId", &upload);
-let etag = client.s3_ok(BUCKET, part.bytes(data)).await?.header("etag").context("no ETag")?;
-let part = format!("<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>");
-let parts = format!("<CompleteMultipartUpload>{part}</CompleteMultipartUpload>");
-let completed = client.s3(BUCKET, request(Method::POST).query("uploadId", &upload).bytes(parts)).await?;
-// A slow completion reports its error in a response with the status 200.
-anyhow::ensure!(completed.elements("Code").is_empty(), "the completion failed");
-Ok(completed)
-}
+    async fn put(
+        &self,
+        client: &Client,
+        seed: Seed,
+        key: &str,
+        data: String,
+    ) -> anyhow::Result<HttpResponse> {
+        let uses =
+            |feature| self.features.has(feature) && seed.of(&format!("{feature:?}")).happens(300);
+        let request = |method| S3Request::new(method, key);
+        let create = |method| match uses(Feature::Encryption) {
+            true => request(method).header("x-amz-server-side-encryption", "AES256"),
+            false => request(method),
+        };
+        if uses(Feature::Appends)
+            && let Ok(current) = client.s3_ok(BUCKET, request(Method::GET)).await
+        {
+            let append = request(Method::PUT)
+                .header("x-amz-write-offset-bytes", current.body.len().to_string());
+            return client.s3(BUCKET, append.bytes(data)).await;
+        }
+        if !uses(Feature::Multipart) {
+            return client.s3(BUCKET, create(Method::PUT).bytes(data)).await;
+        }
+        let created = client.s3_ok(BUCKET, create(Method::POST).query("uploads", "")).await?;
+        let upload = created.elements("UploadId").pop().context("no upload ID")?;
+        let part = request(Method::PUT).query("partNumber", "1").query("uploadId", &upload);
+        let etag =
+            client.s3_ok(BUCKET, part.bytes(data)).await?.header("etag").context("no ETag")?;
+        let part = format!("<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>");
+        let parts = format!("<CompleteMultipartUpload>{part}</CompleteMultipartUpload>");
+        let completed = client
+            .s3(BUCKET, request(Method::POST).query("uploadId", &upload).bytes(parts))
+            .await?;
+        // A slow completion reports its error in a response with the status 200.
+        anyhow::ensure!(completed.elements("Code").is_empty(), "the completion failed");
+        Ok(completed)
+    }
 }
 
 /// Returns the bucket's term at each running member of `site`.
 fn terms_at(site: &Site) -> impl Iterator<Item = u64> {
-site.cluster.members().into_iter().filter_map(|node| {
-let bucket = site.cluster.node(node)?.registry().bucket(BUCKET)?;
-Some(bucket.settings.placement.as_ref().map_or(0, |placement| placement.term))
-})
+    site.cluster.members().into_iter().filter_map(|node| {
+        let bucket = site.cluster.node(node)?.registry().bucket(BUCKET)?;
+        Some(bucket.settings.placement.as_ref().map_or(0, |placement| placement.term))
+    })
 }
