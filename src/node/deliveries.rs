@@ -9,24 +9,25 @@ use async_trait::async_trait;
 use quorate_catalog::{BacklogLimit, Delivery, DeliveryError, DeliveryRequest};
 use quorate_registry::settings::Purpose;
 use quorate_sync::bucket_replication::{Replicator, backfill_worker};
+use quorate_sync::sites::Placements;
 
 use super::start::Node;
 
 /// The delivering component for each purpose.
-#[derive(Default)]
-pub(super) struct Deliveries(pub(super) BTreeMap<Purpose, Arc<dyn Delivery>>);
+struct Deliveries { by_purpose: BTreeMap<Purpose, Arc<dyn Delivery>>, placements: Arc<Placements> }
 
 #[async_trait]
 impl Delivery for Deliveries {
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
         let purpose = request.subscription.purpose();
         let unsupported = || format!("this node cannot deliver {} changes", purpose.name());
-        let delivery = self.0.get(&purpose).ok_or_else(|| DeliveryError::Retry(unsupported()))?;
-        delivery.deliver(request).await
+        let delivery = self.by_purpose.get(&purpose).ok_or_else(|| DeliveryError::Retry(unsupported()))?;
+        self.placements.await_sender(request).await?;
+delivery.deliver(request).await
     }
 
     fn backlog_limit(&self, target: &str) -> Option<BacklogLimit> {
-        self.0.get(&Purpose::Notification)?.backlog_limit(target)
+        self.by_purpose.get(&Purpose::Notification)?.backlog_limit(target)
     }
 }
 
@@ -39,16 +40,17 @@ impl Node {
 
 /// Creates the production deliveries of a node, and starts its dispatcher.
 pub(super) fn start(node: &Arc<Node>) {
-    let mut deliveries = Deliveries::default();
+    let mut deliveries = Deliveries { by_purpose: BTreeMap::new(), placements: Arc::clone(node.placements()) };
+node.placements().serve_relays();
     if let Some(notifier) = node.notifier.get() {
-        deliveries.0.insert(Purpose::Notification, Arc::new(notifier.clone()));
+        deliveries.by_purpose.insert(Purpose::Notification, Arc::new(notifier.clone()));
     }
-    let replicator = node
-        .replicator
-        .get_or_init(|| Arc::new(Replicator::new(node.catalog.clone(), node.connector())));
-    deliveries.0.insert(Purpose::Replication, Arc::clone(replicator) as Arc<dyn Delivery>);
+    let replicator = node.replicator.get_or_init(|| {
+        Arc::new(Replicator::new(node.catalog.clone(), node.connector()))
+    });
+    deliveries.by_purpose.insert(Purpose::Replication, Arc::clone(replicator) as Arc<dyn Delivery>);
     node.workers.start([backfill_worker(node.catalog.clone())]);
-    deliveries.0.insert(Purpose::Site, Arc::clone(node.placements()) as Arc<dyn Delivery>);
+    deliveries.by_purpose.insert(Purpose::Site, Arc::clone(node.placements()) as Arc<dyn Delivery>);
     node.workers.start(node.placements().workers());
     node.start_dispatcher(Arc::new(deliveries));
 }

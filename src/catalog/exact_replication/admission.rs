@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::checksum::{Checksum, ChecksumAlgorithm};
 use crate::encryption::MasterKeyRef;
 use crate::locks::ObjectLock;
-use crate::rows::VersionName;
+use crate::rows::{Stamps, VersionName};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
@@ -107,7 +107,8 @@ pub(super) fn admit(
         (!is_first || change.state != SourceState::Marker, "a marker has no version ID"),
     ])?;
     let order = HybridTime(change.name.not_before());
-    let times = [order, change.written, change.stamps.data.time, change.stamps.metadata.time];
+    let Stamps { data, metadata, survived, .. } = change.stamps;
+let times = [order, change.written, data.time, metadata.time, survived.unwrap_or_default().time];
     let lead = |time: HybridTime| Duration::from_millis(time.millis().saturating_sub(now.0));
     if times.into_iter().any(|time| lead(time) > CLOCK_LEAD_MAX) {
         return Err(ReplicaError::Unready(
@@ -123,7 +124,7 @@ pub(super) fn admit(
             (object.settings.owner, object.settings.acl) = (None, None);
         }
     }
-    change.stamps.is_replica |= matches!(sender, ReplicaSender::Bucket(_));
+    
     Ok(())
 }
 

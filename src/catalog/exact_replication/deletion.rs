@@ -10,12 +10,14 @@ use crate::object_record::RecordUpdate;
 use crate::rows::{ObjectRow, OutboxRow, VersionContents, VersionName, VersionRow, VersionState};
 use crate::versions::{VersionUpdate, version_row};
 use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::log;
 use quorate_cluster::tables::VersionOrder;
 
 use super::change::ReplicaOutcome;
 use super::merge::{Decision, Incoming};
 use super::receiver::{ReplicaReceiver, Step};
-use super::versioned::{RowUpdate, holds_version, source_after};
+use super::versioned::{RowUpdate, holds_version, merge_in_row, source_after};
+use super::unversioned::merge_in_record;
 
 /// A version that the object record holds, with the write of that record.
 type HeldVersion = (VersionOrder, VersionContents);
@@ -34,7 +36,8 @@ impl ReplicaReceiver<'_> {
         let null = record.as_ref().and_then(VersionState::of).and_then(|state| state.null());
         // The deleted `null` version had replaced all older ones at the sender.
         if let Some(older) = null.filter(|null| incoming.change.is_null && *null < name) {
-            let mut replaced = Incoming::clone(incoming);
+            incoming.check_null_saved(record.as_ref())?;
+let mut replaced = Incoming::clone(incoming);
             replaced.change.name = older;
             Box::pin(self.delete_version(&Arc::new(replaced), record)).await?;
             let record = self.catalog.read_object_row(self.bucket, key).await?.row;
@@ -50,9 +53,9 @@ impl ReplicaReceiver<'_> {
         let step = move |current: Option<&ObjectRow>, inline: &Bytes| {
             let (name, outbox) = (shared.change.name, current.and_then(OutboxRow::outbox));
             let mut effect = ReplicaEffect::default();
-            match shared.against_deletion(outbox.and_then(|outbox| outbox.deleted.as_deref())) {
-                Decision::Replace(term) if name == VersionName::FIRST => {
-                    effect.deleted = Some(shared.stamps(term));
+            match shared.against_deletion(outbox.and_then(|outbox| outbox.deleted.as_deref()))? {
+                Decision::Replace(replaced) if name == VersionName::FIRST => {
+                    effect.deleted = Some(shared.stamps(replaced));
                 }
                 _ if name != VersionName::FIRST
                     && outbox.and_then(|outbox| outbox.null_floor) < Some(name) =>
@@ -68,7 +71,28 @@ impl ReplicaReceiver<'_> {
         self.update_record(&incoming.change.key, begun, step).await.map(drop)
     }
 
-    /// Follows the steps of a local deletion, but writes a tombstone for an unknown version too.
+    /// Records that a version survives a deletion that missed one of its locks, and queues the version
+/// for the sites that have deleted it.
+async fn void_deletion(&self, incoming: &Arc<Incoming>, record: Option<&ObjectRow>) -> Result<ReplicaOutcome, CatalogError> {
+let (shared, name) = (Arc::clone(incoming), incoming.change.name);
+let begun = self.catalog.coordinator.context().now();
+log::warn!(bucket = %self.bucket.name, key = incoming.change.key.as_str(), "kept a locked version that another site deleted");
+// If the lock was released in the meantime, the deletion starts again.
+if holds_version(record, name) {
+let step = move |current: Option<&ObjectRow>, inline: &Bytes| match merge_in_record(&shared, current, inline)? {
+Step::Write(update) if holds_version(current, name) && update.object.is_some() => Ok(Step::Write(update)),
+_ => Err(CatalogError::Overtaken),
+};
+return self.update_record(&incoming.change.key, begun, step).await;
+}
+let step = move |row: Option<&VersionRow>| match merge_in_row(&shared, None, row)? {
+Step::Write(update) if update.1.changes_metadata => Ok(Step::Write(update)),
+_ => Err(CatalogError::Overtaken),
+};
+self.update_row_of(incoming, (name, record), begun, step).await
+}
+
+/// Follows the steps of a local deletion, but writes a tombstone for an unknown version too.
     async fn delete_version(
         &self,
         incoming: &Arc<Incoming>,
@@ -96,7 +120,10 @@ impl ReplicaReceiver<'_> {
         let step = move |row: Option<&VersionRow>| tombstone(&shared, row, held.as_ref());
         let begun = catalog.coordinator.context().now();
         let written = self.update_row_of(incoming, (name, record.as_ref()), begun, step);
-        let outcome = Box::pin(written).await?;
+        let outcome = match Box::pin(written).await {
+Err(CatalogError::Locked) if incoming.is_from_site() => return Box::pin(self.void_deletion(incoming, record.as_ref())).await,
+result => result?,
+};
         Box::pin(catalog.finish_current_deletion(bucket, key)).await?;
         // A concurrent change of the object record has made the tombstone void.
         let must_be_gone = is_held && outcome == ReplicaOutcome::Applied;
@@ -129,17 +156,17 @@ fn tombstone(
         }
         None => incoming.against_row(row)?,
     };
-    let term = match decision {
-        Decision::Replace(term) => term,
+    let replaced = match decision {
+        Decision::Replace(replaced) => replaced,
         Decision::Keep(outcome) => return Ok(Step::Skip(outcome)),
-        Decision::Amend(_) => return Ok(Step::Skip(ReplicaOutcome::Ignored)),
+        Decision::Amend(_) => return Err(CatalogError::Locked),
     };
     let effect = ReplicaEffect {
         // Another site may have a version that this site has never seen.
         kind: (local.is_some() || incoming.is_from_site()).then(|| incoming.event_kind()),
         version: Some(incoming.change.id()),
         object: local.and_then(|local| local.object.clone()),
-        deleted: Some(incoming.stamps(term)),
+        deleted: Some(incoming.stamps(replaced)),
         ..ReplicaEffect::default()
     };
     Ok(Step::Write((VersionUpdate { source, stored: None }, effect)))

@@ -24,10 +24,12 @@
 
 mod admission;
 mod change;
+mod conflict;
 mod data;
 mod deletion;
 mod digests;
 mod merge;
+mod metadata;
 mod outgoing;
 mod receiver;
 mod staging;

@@ -17,7 +17,7 @@ use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::types::Key;
 use quorate_cluster::tables::Level;
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::{EventKind, StorageAmount};
+use quorate_registry::settings::{EventKind, Purpose, StorageAmount};
 
 use super::admission::{ReplicaSender, admit};
 use super::change::{ReplicaChange, ReplicaError, ReplicaOutcome, SourceState};
@@ -143,8 +143,9 @@ impl ReplicaReceiver<'_> {
         let overrides = change.kind == EventKind::Existing
             && matches!(self.sender, ReplicaSender::Bucket(_))
             && !is_replicated(bucket);
-        Ok(Incoming {
-            change,
+        let to_sender = match self.sender { ReplicaSender::Site(name) => bucket.settings.subscriptions.find(Purpose::Site, name), ReplicaSender::Bucket(_) => None };
+Ok(Incoming {
+            change, to_sender: to_sender.map(|subscription| subscription.id),
             sender: self.sender.clone(),
             term: term_of(bucket),
             lock_rule: bucket.lock,

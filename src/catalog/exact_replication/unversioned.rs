@@ -48,12 +48,11 @@ pub(super) fn merge_in_record(
         }
         None => {
             let outbox = current.and_then(OutboxRow::outbox);
-            incoming.against_deletion(outbox.and_then(|outbox| outbox.deleted.as_deref()))
-        }
-    };
+            incoming.against_deletion(outbox.and_then(|outbox| outbox.deleted.as_deref()))? } };
+if let Decision::Replace(replaced) = decision { incoming.check_saved(current, replaced)?; }
     let version_state = local.map(|(_, state)| state).filter(|_| incoming.change.is_versioned);
     let version = version_state.as_ref().map(VersionState::id);
-    let mut effect = ReplicaEffect { version, ..ReplicaEffect::default() };
+    let mut effect = ReplicaEffect { version, relay: incoming.relay(None), ..ReplicaEffect::default() };
     let update = match (decision, current) {
         (Decision::Keep(outcome), _) => return Ok(Step::Skip(outcome)),
         (Decision::Amend(_), None) => return Err(CatalogError::Overtaken),
@@ -62,17 +61,17 @@ pub(super) fn merge_in_record(
             if version_state.is_none() {
                 object.data_write = Some(row.original_write());
             }
-            effect.changes_metadata = true;
+            effect.changes_metadata = true; effect.relay = incoming.relay(Some(&object));
             let written = version_state.map(|_| row.written());
             RecordUpdate { written, ..RecordUpdate::of_metadata(*object, inline) }
         }
-        (Decision::Replace(term), _) if incoming.change.state == SourceState::Deleted => {
+        (Decision::Replace(replaced), _) if incoming.change.state == SourceState::Deleted => {
             (effect.kind, effect.deleted) =
-                (Some(incoming.event_kind()), Some(incoming.stamps(term)));
+                (Some(incoming.event_kind()), Some(incoming.stamps(replaced)));
             RecordUpdate::default()
         }
-        (Decision::Replace(term), _) => {
-            let Some(VersionContents { object, inline, .. }) = incoming.contents(term) else {
+        (Decision::Replace(replaced), _) => {
+            let Some(VersionContents { object, inline, .. }) = incoming.contents(replaced) else {
                 return Ok(Step::Skip(ReplicaOutcome::NeedsData));
             };
             effect.kind = Some(incoming.event_kind());

@@ -62,11 +62,12 @@ impl ReplicaReceiver<'_> {
             return self.update_record(key, begun, step).await;
         }
         if incoming.is_superseded_null(record.as_ref()) {
-            return Box::pin(self.discard_null(incoming)).await.map(|()| ReplicaOutcome::Ignored);
+            return Box::pin(self.discard_null(incoming)).await.map(|()| incoming.lost_to_null(record.as_ref()));
         }
         check_null_replacement(incoming, record.as_ref())?;
         // The sender has the version, so the version cannot enter the object record anymore.
-        let step = move |row: Option<&VersionRow>| merge_in_row(&shared, row);
+        let seen = record.clone();
+let step = move |row: Option<&VersionRow>| merge_in_row(&shared, seen.as_ref(), row);
         let stored = self.update_row_of(incoming, (name, record.as_ref()), begun, step);
         let outcome = Box::pin(stored).await?;
         if outcome == ReplicaOutcome::NeedsData {
@@ -74,7 +75,7 @@ impl ReplicaReceiver<'_> {
         }
         probe::crash_point("replica stored, not linked");
         // An earlier attempt may have stopped at any step, so a duplicate repeats all of them.
-        Box::pin(self.link(incoming)).await?;
+        Box::pin(self.link(incoming, outcome)).await?;
         Box::pin(self.catalog.finish_current_deletion(self.bucket, key)).await?;
         Ok(outcome)
     }
@@ -122,7 +123,7 @@ impl ReplicaReceiver<'_> {
     /// Makes the object record account for the row of the incoming version. The round changes the
     /// record's write even if the version is not the newest, which overtakes a concurrent search for
     /// the newest remaining version.
-    async fn link(&self, incoming: &Incoming) -> Result<(), CatalogError> {
+    async fn link(&self, incoming: &Incoming, stored: ReplicaOutcome) -> Result<(), CatalogError> {
         let (catalog, bucket) = (&self.catalog, self.bucket);
         let (key, name) = (&incoming.change.key, incoming.change.name);
         let (row, replication) = (object_row(bucket, key), ReplicationParams::of(bucket));
@@ -130,7 +131,8 @@ impl ReplicaReceiver<'_> {
         let RowRead { row: record, inline, .. } =
             catalog.read::<ObjectRow>(&row, replication, ReadDetail::RecordAndBytes).await?;
         if incoming.is_superseded_null(record.as_ref()) {
-            return self.discard_null(incoming).await;
+            // The next attempt discards the row, and finds out whether this is a conflict.
+return Err(CatalogError::Overtaken);
         }
         check_null_replacement(incoming, record.as_ref())?;
         let contents = catalog.read_version_row(bucket, &version_row(bucket, key, name)).await?;
@@ -160,8 +162,10 @@ impl ReplicaReceiver<'_> {
         };
         // A change of the metadata has its event in the version's row, unless it brought the data.
         let is_new = incoming.body.is_some() || !incoming.change.kind.is_metadata_change();
-        let effect = ReplicaEffect {
-            kind: is_new.then(|| incoming.event_kind()),
+        // A duplicate that a site relayed is not relayed again, or it would circulate forever.
+let is_duplicate = incoming.change.is_relayed && stored != ReplicaOutcome::Applied && before.is_some_and(|before| before.name >= name);
+let effect = ReplicaEffect { kind: (is_new && !is_duplicate).then(|| incoming.event_kind()),
+null_term: incoming.change.null_term.filter(|_| incoming.is_from_site()), relay: incoming.relay(None),
             version: Some(incoming.change.id()),
             object: contents.object.clone(),
             ..ReplicaEffect::default()
@@ -248,13 +252,13 @@ fn check_null_replacement(
     let null = record.and_then(VersionState::of).and_then(|state| state.null());
     let replaces = incoming.change.is_null && null.is_some_and(|it| it != incoming.change.name);
     match replaces && incoming.lock_rule.is_some() && !incoming.is_from_site() {
-        true => Err(CatalogError::Locked),
-        false => Ok(()),
+        true => Err(CatalogError::Locked), false => incoming.check_null_saved(record),
     }
 }
 
-fn merge_in_row(
-    incoming: &Incoming,
+/// Returns the update of a version's row. `record` is the key's object record.
+pub(super) fn merge_in_row(
+    incoming: &Incoming, record: Option<&ObjectRow>,
     row: Option<&VersionRow>,
 ) -> Result<Step<RowUpdate>, CatalogError> {
     let mut effect =
@@ -262,11 +266,11 @@ fn merge_in_row(
     let stored = match incoming.against_row(row)? {
         Decision::Keep(outcome) => return Ok(Step::Skip(outcome)),
         Decision::Amend(object) => {
-            effect.changes_metadata = true;
+            effect.changes_metadata = true; effect.relay = incoming.relay(Some(&object));
             let local = row.and_then(|row| row.stored.clone()).ok_or(CatalogError::Overtaken)?;
             VersionContents { object: Some(*object), ..local }
         }
-        Decision::Replace(term) => match incoming.contents(term) {
+        Decision::Replace(replaced) => match incoming.check_saved(record, replaced).map(|()| incoming.contents(replaced))? {
             Some(contents) => contents,
             None => return Ok(Step::Skip(ReplicaOutcome::NeedsData)),
         },

@@ -19,6 +19,7 @@
 //!   finds a different write.
 //! - *A version is locked.* The version is retained, and the next scan checks it again.
 //! - *A replication target has not received a version.* The version is retained, as in S3.
+//! - *A site with a copy is unreachable.* Expirations wait for it (`site_consent`).
 //! - *This node's clock is ahead.* The worker uses a time that was checked against the clocks of
 //!   its peers (`NodeContext::time_of_day`).
 //! - *A segment has no quorum, or an action fails.* The scan continues with the remaining segments
@@ -56,7 +57,8 @@ pub(super) static LIFECYCLE_ACTIONS: LazyLock<prometheus::IntCounterVec> = LazyL
     metrics::counters(
         "quorate_lifecycle_actions_total",
         "Actions taken by lifecycle rules. The label 'what' is object, version or marker for an \
-         expiration, upload for an abort, or moved for a transition.",
+         expiration, upload for an abort, moved for a transition, or postponed for an expiration \
+         that waits for another site.",
         &["what"],
     )
 });
@@ -189,7 +191,7 @@ impl GarbageCollector {
     fn bucket_with_rules(&self, bucket: BucketId) -> Option<Arc<BucketRecord>> {
         let bucket = self.catalog.registry.bucket_by_id(bucket)?;
         let has_rules = bucket.settings.lifecycle.iter().any(|rule| rule.enabled);
-        let is_writable = bucket.settings.site_access == SiteAccess::Writable;
+        let is_writable = bucket.settings.site_access == SiteAccess::Writable && (bucket.settings.placement.is_none() || self.catalog.registry.unready().is_none());
         (bucket.level == Level::Strong && has_rules && is_writable).then_some(bucket)
     }
 
@@ -219,7 +221,12 @@ impl GarbageCollector {
             }
             let is_due = |version: &_| is_due_to_expire(&bucket, version, (now, day));
             let (due, retained): (Vec<_>, Vec<_>) = ranked.into_iter().partition(is_due);
-            self.expire_all(&bucket, &due).await;
+            if let Some((probe, _)) = due.first() && let Some(site) = Box::pin(self.unconfirmed_site(&bucket, probe)).await? {
+LIFECYCLE_ACTIONS.with_label_values(&["postponed"]).inc_by(due.len() as u64);
+log::warn!(bucket = %bucket.name, site, "postponed expirations because a site is not in sync");
+return Ok(());
+}
+self.expire_all(&bucket, &due).await;
             self.transition_all(&bucket, &retained, (now, day)).await;
             let Some((key, version)) = page.next else { return Ok(()) };
             (request.after_key, request.after_version) = (key, version);

@@ -11,6 +11,7 @@ mod orphans;
 mod packs;
 mod queue;
 mod queued_manifests;
+mod site_consent;
 mod stranded;
 mod transitions;
 

@@ -1,6 +1,7 @@
 //! The stored records of objects, versions and uploads, and their merge rules. This module performs
 //! no I/O.
 
+mod field_stamps;
 mod object;
 mod outbox;
 mod stamps;
@@ -16,7 +17,8 @@ pub(super) use object::{
 };
 pub use outbox::{ChangeSummary, PendingChange};
 pub(super) use outbox::{Entry, Failure, OUTBOX_FORMAT, Outbox, OutboxRow};
-pub(super) use stamps::{ChangeStamp, Stamps};
+pub(super) use stamps::{ChangeStamp, SourceStamps, Stamps};
+pub(super) use field_stamps::LockVector;
 pub(super) use upload::{AttemptProgress, UploadKind, UploadRow, UploadState};
 pub(super) use version::{VersionContents, VersionRow};
 pub(super) use version_state::{PendingVersion, without_data};

@@ -32,6 +32,9 @@ const ENTRIES_MAX: usize = 16;
 /// The number of permanent failures that a row remembers.
 const FAILURES_MAX: usize = 16;
 
+/// The prefix of the principal of a change that another site sent. The site's name follows it.
+const SITE_PRINCIPAL: &str = "site:";
+
 /// The description of one change to an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeSummary {
@@ -50,12 +53,25 @@ pub struct ChangeSummary {
     /// The content type and the user metadata. They are recorded only for notifications.
     #[serde(rename = "h", default, skip_serializing_if = "Vec::is_empty")]
     pub headers: Vec<(String, String)>,
-    /// The request that made the change. It is recorded only for notifications.
+    /// The request that made the change. It is recorded only for notifications, and for a change
+/// that another site sent.
     #[serde(rename = "r", default, skip_serializing_if = "Option::is_none")]
     pub requester: Option<Requester>,
 }
 
 impl ChangeSummary {
+/// Records that the change was received from `site`.
+pub(crate) fn set_relayed_from(&mut self, site: &str) {
+self.requester = Some(Requester { principal: format!("{SITE_PRINCIPAL}{site}"), ..Requester::default() });
+}
+
+/// Returns the site from which the change was received, unless it was made here.
+#[doc(hidden)]
+#[must_use]
+pub fn relayed_from(&self) -> Option<&str> {
+self.requester.as_ref().filter(|it| it.request_id.is_empty())?.principal.strip_prefix(SITE_PRINCIPAL)
+}
+
     /// Returns a summary without object metadata.
     pub(crate) const fn bare(kind: EventKind, version: Option<VersionId>) -> Self {
         Self { kind, version, size: 0, etag: String::new(), headers: Vec::new(), requester: None }
@@ -123,6 +139,8 @@ pub(crate) struct Outbox {
     /// The newest `null` version that was deleted or replaced, if the bucket exchanges replicas.
     #[serde(rename = "n", default, skip_serializing_if = "Option::is_none")]
     pub(crate) null_floor: Option<VersionName>,
+/// The term in which the newest `null` version was written, if the bucket exchanges replicas.
+#[serde(rename = "m", default, skip_serializing_if = "Option::is_none")] pub(crate) null_term: Option<u64>,
 }
 
 impl Outbox {

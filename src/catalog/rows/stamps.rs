@@ -13,6 +13,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::codec::Crc32c;
 use quorate_base::env::mutation::{Mutation, is_planted};
 
+use super::field_stamps::FieldStamps;
 use super::object::StoredObject;
 
 /// The position of a change among the changes of its key in all clusters.
@@ -39,13 +40,29 @@ impl ChangeStamp {
         Self { term: self.term.max(previous.term), time, salt: self.salt }
     }
 
-    fn is_zero(&self) -> bool {
+    /// Returns the least stamp that exceeds this one.
+pub(crate) const fn successor(self) -> Self {
+let (salt, carry) = self.salt.overflowing_add(1);
+Self { time: HybridTime(self.time.0.saturating_add(carry as u64)), salt, ..self }
+}
+
+pub(crate) fn is_zero(&self) -> bool {
         *self == Self::default()
     }
 }
 
-/// The stamps of an object or of a deletion.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The stamps that a replica has in the bucket from which bucket replication copied it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SourceStamps {
+/// The creation time of that bucket, which is the same at all of its sites.
+#[serde(rename = "b")] pub(crate) bucket: u64,
+#[serde(rename = "d")] pub(crate) data: ChangeStamp,
+#[serde(rename = "m")] pub(crate) metadata: ChangeStamp,
+}
+
+/// The stamps of an object or of a deletion. Older releases drop the fields after `is_replica`, so
+/// every rule must tolerate their absence.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stamps {
     /// The stamp of the write that stored or deleted the data. It matters only for unversioned
     /// objects, because the name of a version identifies its data.
@@ -58,6 +75,19 @@ pub(crate) struct Stamps {
     /// Whether bucket replication stored the object.
     #[serde(rename = "r", default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_replica: bool,
+/// The stamps of the individual metadata fields. For a deletion, they are those that it saw.
+#[serde(rename = "f", default, skip_serializing_if = "Option::is_none")] pub(crate) fields: Option<Box<FieldStamps>>,
+/// The data stamp of the last state of an earlier term that this state or its predecessors
+/// replaced. A write of an earlier term with a greater stamp was not known to the writer.
+#[serde(rename = "b", default, skip_serializing_if = "Option::is_none")] pub(crate) base: Option<ChangeStamp>,
+/// The stamp of the greatest deletion that a concurrent lock has made void.
+#[serde(rename = "v", default, skip_serializing_if = "Option::is_none")] pub(crate) survived: Option<ChangeStamp>,
+/// The greatest sequencer of an event about the unversioned key, if the bucket sends events.
+#[serde(rename = "n", default, skip_serializing_if = "Option::is_none")] pub(crate) event: Option<u64>,
+/// The stamps at the source of a replica, if that bucket is placed at sites.
+#[serde(rename = "s", default, skip_serializing_if = "Option::is_none")] pub(crate) source: Option<Box<SourceStamps>>,
+/// Whether a lifecycle rule made the deletion.
+#[serde(rename = "x", default, skip_serializing_if = "std::ops::Not::not")] pub(crate) is_expiry: bool,
 }
 
 impl Stamps {
@@ -66,7 +96,18 @@ impl Stamps {
         Self { data, ..Self::default() }
     }
 
-    /// Returns the greater of the two stamps.
+    /// Returns the stamps of the metadata fields, which an older release does not record.
+pub(crate) fn fields(&self) -> FieldStamps {
+self.fields.as_deref().cloned().unwrap_or_else(|| FieldStamps::all_changed_at(self.metadata))
+}
+
+/// Returns whether this state wins against `loser` only by its term, without having replaced it.
+pub(crate) fn conflicts_with(&self, loser: ChangeStamp) -> bool {
+let is_replaced = self.base.is_some_and(|base| base.term == loser.term && base >= loser);
+self.data.term > loser.term && !is_replaced
+}
+
+/// Returns the greater of the two stamps.
     pub(crate) fn latest(&self) -> ChangeStamp {
         self.data.max(self.metadata)
     }
@@ -76,7 +117,7 @@ impl StoredObject {
     /// Returns the object's stamps. An object that was written while its bucket was not replicated
     /// derives them from the time `written`, of which metadata changes preserve the milliseconds.
     pub(crate) fn stamps_at(&self, written: HybridTime) -> Stamps {
-        self.stamps.as_deref().copied().unwrap_or_else(|| {
+        self.stamps.as_deref().cloned().unwrap_or_else(|| {
             let (time, salt) =
                 (HybridTime::from_millis(written.millis()), Crc32c::of(self.etag.as_bytes()).0);
             Stamps::of_data(ChangeStamp { term: 0, time, salt })

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::OwnedMutexGuard;
 
+use crate::change_stamper::is_replicated;
 use crate::error::CatalogError;
 use crate::object_record::{PutReceipt, RecordUpdate, UpdateRecordFn};
 use crate::row_keys::{object_row, upload_row};
@@ -117,7 +118,11 @@ impl Catalog {
             retained = self.store_version_row(bucket, key, outgoing, pending.started_at).await?;
             probe::crash_point("version stored, object record not replaced");
         }
-        let version_state = VersionState::after(current.as_ref(), pending, retained);
+        let mut version_state = VersionState::after(current.as_ref(), pending, retained);
+if let Some(expired) = current.as_ref().filter(|_| self.is_expiring())
+&& (is_replicated(bucket) || expired.object.as_ref().is_some_and(StoredObject::is_replica)) {
+version_state.rank_directly_above(expired);
+}
         pending.previous_order = version_state.name.order;
         let expected_write = current.map(|row| row.version.first_order());
         let update = Arc::clone(update);

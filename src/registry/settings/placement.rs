@@ -17,6 +17,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::UnixMillis;
 
 use super::{BucketSettings, ChangeSource, Purpose, SubscriptionRules};
@@ -79,10 +80,10 @@ pub struct Placement {
     /// The copies that have not received all existing objects yet. They serve no requests.
     pub filling: BTreeSet<String>,
     /// The former homes that were failed over and may have undelivered changes, with the time of
-    /// the failover. They serve no requests, and receive no changes until they have sent their own.
+    /// the failover. They serve no requests.
     pub failed: BTreeMap<String, UnixMillis>,
-    /// The copies that are being removed. They serve no requests and receive no changes, but they
-    /// still deliver their own.
+    /// The copies that are being removed. They serve no requests, but they exchange changes until
+    /// they have delivered their own.
     pub leaving: BTreeSet<String>,
     /// The former copies that are still deleting their objects.
     pub dropping: BTreeSet<String>,
@@ -155,8 +156,9 @@ impl BucketSettings {
         let placement = self.placement.as_deref();
         self.site_access = placement.map_or(SiteAccess::Writable, |it| it.access_of(local));
         let sites = placement.filter(|it| it.is_stored_at(local)).into_iter();
-        let staying = sites.flat_map(|it| it.sites().filter(|site| !it.leaving.contains(*site)));
-        let others = staying.filter(|site| *site != local);
+        // A copy that is being removed may have become the home on the other side of a partition.
+let is_skipped = |it: &Placement, site: &str| it.leaving.contains(site) && has_bug("leaving-copy-unsubscribed");
+let others = sites.flat_map(|it| it.sites().filter(move |site| *site != local && !is_skipped(it, site)));
         let others: BTreeSet<String> = others.map(str::to_owned).collect();
         let wanted = others.into_iter().map(|site| (site, SubscriptionRules::Site));
         self.subscriptions.replace(Purpose::Site, wanted.collect());
@@ -203,7 +205,15 @@ impl BucketSettings {
         self.site_access == SiteAccess::Writable && self.is_home()
     }
 
-    /// Returns whether other sites store the bucket too.
+    /// Returns whether the local site's copy is being removed. It is the only copy without a subscription.
+#[doc(hidden)]
+#[must_use]
+pub fn is_leaving(&self) -> bool {
+let mut leaving = self.placement.iter().flat_map(|it| &it.leaving);
+leaving.any(|site| self.subscriptions.find(Purpose::Site, site).is_none())
+}
+
+/// Returns whether other sites store the bucket too.
     #[must_use]
     pub fn has_site_copies(&self) -> bool {
         self.placement.as_deref().is_some_and(|it| !it.copies.is_empty())

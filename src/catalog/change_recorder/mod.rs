@@ -1,6 +1,8 @@
 //! The change recorder, which derives the outbox of a new row from the row that it replaces. It
 //! runs inside Paxos rounds and performs no I/O.
 
+mod relay;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -24,6 +26,8 @@ use super::rows::{
 };
 use super::service::Catalog;
 use super::write_context::WriteContext;
+
+pub(super) use relay::Relay;
 
 /// The meaning of an update of an object record for subscribers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -54,6 +58,10 @@ pub(super) struct ReplicaEffect {
     pub(super) deleted: Option<Stamps>,
     /// The name of a deleted `null` version.
     pub(super) null_floor: Option<VersionName>,
+/// The term of a `null` version that becomes the newest one.
+pub(super) null_term: Option<u64>,
+/// The subscribers to which the change is passed on.
+pub(super) relay: Relay,
 }
 
 /// The reason that a subscribed row was not written.
@@ -80,6 +88,7 @@ struct Draft<'a> {
     /// The object after the change.
     after: Option<&'a StoredObject>,
     is_version_deletion: bool,
+relay: Relay,
 }
 
 /// The inputs from which one write derives its outbox entry.
@@ -154,7 +163,12 @@ impl ChangeRecorder {
         };
         let count = outbox.entries.len();
         let was_full = outbox.is_full();
-        self.add(&mut outbox, &Draft { kind, version, before, after, is_version_deletion: false })?;
+        let relay = match effect { Effect::Replica(it) => it.relay, _ => Relay::default() };
+let draft = Draft { kind, version, before, after, is_version_deletion: false, relay };
+if let Some(event) = self.add_in_event_order(&mut outbox, current, draft)? {
+let stamps = new.object.as_mut().map_or(&mut outbox.deleted, |object| &mut object.stamps);
+stamps.iter_mut().for_each(|stamps| stamps.event = Some(event));
+}
         match was_full && outbox.entries.len() > count {
             true => Err(RecordError::OutboxFull),
             false => Ok(outbox),
@@ -184,16 +198,13 @@ impl ChangeRecorder {
         }
         match (effect, &self.stamper) {
             (Effect::Replica(replica), _) => {
-                outbox.deleted = replica.deleted.map(Box::new).or(outbox.deleted.take());
-                outbox.null_floor = outbox.null_floor.max(replica.null_floor);
+                outbox.deleted = replica.deleted.clone().map(Box::new).or(outbox.deleted.take());
+                outbox.null_floor = outbox.null_floor.max(replica.null_floor); outbox.null_term = replica.null_term.or(outbox.null_term);
             }
             (Effect::Write, Some(stamper)) => stamper.stamp_write(current, new, outbox),
-            (Effect::Metadata, Some(stamper))
-                if kind.is_some_and(EventKind::is_metadata_change) =>
-            {
-                let written = current.map(ObjectRow::written).unwrap_or_default();
-                new.object.iter_mut().for_each(|object| stamper.stamp_metadata(object, written));
-            }
+            (Effect::Metadata, Some(stamper)) => {
+let written = current.map(ObjectRow::written).unwrap_or_default();
+if let Some((kind, object)) = kind.filter(|it| it.is_metadata_change()).zip(new.object.as_mut()) { stamper.stamp_metadata(kind, object, written); } }
             _ => {}
         }
     }
@@ -217,12 +228,8 @@ impl ChangeRecorder {
         } else {
             self.metadata_kind(before, new.object())
         };
-        if let Some(stamper) =
-            self.stamper.filter(|_| kind.is_some_and(EventKind::is_metadata_change))
-        {
-            stamper.stamp_version(new);
-        }
-        self.add_to_version(outbox, kind, (Some(version), before), new)
+        if let Some((stamper, kind)) = self.stamper.zip(kind.filter(|it| it.is_metadata_change())) { stamper.stamp_version(kind, new); }
+self.add_to_version(outbox, (kind, Relay::default()), (Some(version), before), new)
     }
 
     /// Works like [`ChangeRecorder::for_version`] for a change of another cluster.
@@ -237,27 +244,28 @@ impl ChangeRecorder {
         if new.stored.is_none() && !repeats {
             drop_void_deletions(&mut outbox);
         }
-        outbox.deleted = effect.deleted.map(Box::new);
+        outbox.deleted = effect.deleted.clone().map(Box::new);
         let kind = self.replica_kind(effect, before, new.object());
-        self.add_to_version(outbox, kind, (effect.version, before), new)
+        self.add_to_version(outbox, (kind, effect.relay), (effect.version, before), new)
     }
 
     fn add_to_version(
         &self,
-        mut outbox: Outbox,
-        kind: Option<EventKind>,
+        mut outbox: Outbox, (kind, relay): (Option<EventKind>, Relay),
         (version, before): (Option<VersionId>, Option<&StoredObject>),
         new: &VersionRow,
     ) -> Result<Outbox, CatalogError> {
         let Some(kind) = kind else { return Ok(outbox) };
         let (is_version_deletion, after) = (new.stored.is_none(), new.object());
-        // A version row has no overflow rows. Its one deletion is always accepted.
-        if outbox.is_full() && !is_version_deletion {
+        // A version row has no overflow rows. Its one deletion is always accepted, and so is the
+// change of another site, because two full rows would wait for each other.
+        if outbox.is_full() && !is_version_deletion && self.sending_site().is_none() {
             let reason = "too many changes of this version have not been delivered yet; check the \
                           bucket's targets with 'quorate target list'";
             return Err(CatalogError::SlowDown { reason: reason.to_owned() });
         }
-        self.add(&mut outbox, &Draft { kind, version, before, after, is_version_deletion })?;
+        self.add(&mut outbox, &Draft { kind, version, before, after, is_version_deletion, relay })?;
+relay::fold_relayed_changes(&mut outbox);
         Ok(outbox)
     }
 
@@ -267,7 +275,9 @@ impl ChangeRecorder {
         before: Option<&StoredObject>,
         after: Option<&StoredObject>,
     ) -> Option<EventKind> {
-        if effect.changes_metadata { self.metadata_kind(before, after) } else { effect.kind }
+        if !effect.changes_metadata { return effect.kind; }
+// The other clusters need the merged stamps even if no field has changed here.
+self.metadata_kind(before, after).or(self.sending_site().map(|_| EventKind::PutAcl))
     }
 
     /// Counts the events that the committed write dropped.
@@ -302,7 +312,8 @@ impl ChangeRecorder {
             summary.headers = headers.filter(is_reported).cloned().collect();
             summary.requester.clone_from(&self.context.requester);
         }
-        if !self.is_versioned {
+        self.sending_site().into_iter().for_each(|site| summary.set_relayed_from(site));
+if !self.is_versioned {
             replicated.iter().for_each(|subscription| outbox.coalesce(subscription.id));
         }
         outbox.push(self.times, subscribers.iter().map(|it| it.id).collect(), summary);
@@ -324,7 +335,7 @@ impl ChangeRecorder {
             source: &self.context.source,
         };
         let (mut selected, mut dropped) = (Vec::new(), Vec::new());
-        for subscription in subscriptions.iter().filter(|it| it.selects(&change)) {
+        for subscription in subscriptions.iter().filter(|it| self.is_selected(it, &change, draft)) {
             let target = &subscription.target;
             let is_limited = subscription.purpose() == Purpose::Notification;
             match self.overflowing.get(target).filter(|_| is_limited) {

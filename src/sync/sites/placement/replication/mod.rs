@@ -1,6 +1,8 @@
 //! Replication between the sites of a bucket, with the protocol of exact replicas: the delivery of
 //! pending changes, its transport, and the checks of the receiver.
 
+mod relay;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,12 +20,11 @@ use crate::bucket_replication::exact::{
 };
 use crate::sites::Sites;
 use quorate_base::env::log;
-use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::types::{BucketId, Key};
 use quorate_catalog::{BodyError, CatalogError, Delivery, DeliveryError, DeliveryRequest};
 use quorate_network::client::outbound::{read_body, stream_body};
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::{EventKind, Placement, Purpose};
+use quorate_registry::settings::Purpose;
 
 use super::proxy::rejection;
 use super::{POLL_INTERVAL, PlacementError, Placements};
@@ -110,16 +111,7 @@ fn parse_subject(headers: &HeaderMap) -> Option<(&str, u64, u64, RequestToken)> 
     Some((name, created, fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
 }
 
-/// Returns the reason why `local` must not apply a change that `sender` sends in `term`, if any.
-fn write_refusal(placement: &Placement, local: &str, term: u64) -> Option<String> {
-    if term != placement.term {
-        // A former home must know that it was replaced before it sends its last writes.
-        return Some(format!("the bucket is in term {} here, not in term {term}", placement.term));
-    }
-    let reason = "this site was failed over, and is still delivering its own writes";
-    let is_failed = placement.failed.contains_key(local);
-    (is_failed && !is_planted(Mutation::FailedHomeReceives)).then(|| reason.to_owned())
-}
+
 
 impl Placements {
     /// Returns the handle on the copy of `bucket` at `site`.
@@ -207,9 +199,9 @@ impl Placements {
         if let Some(site) = [&*local, sender].into_iter().find(|it| !placement.is_stored_at(it)) {
             return Err(format!("site '{site}' has no copy of bucket '{name}'"));
         }
-        let refusal = write_refusal(&placement, &local, term).filter(|_| token.kind.is_write());
-        refusal.map_or(Ok((bucket, token)), Err)
-    }
+        // A former home must know that it was replaced before it sends its last writes.
+if token.kind.is_write() && term != placement.term { return Err(format!("the bucket is in term {} here, not in term {term}", placement.term)); }
+Ok((bucket, token)) }
 }
 
 #[async_trait]
@@ -223,7 +215,7 @@ impl Delivery for Placements {
         // Every conflict is saved, whichever site reports it. The placement in `request` may name
         // the wrong home, because this site can learn of its own failover during the delivery.
         // Saving a conflict twice writes the same object.
-        if sent == Sent::Conflict && request.change.summary.kind != EventKind::Existing {
+        if sent == Sent::Conflict  {
             Box::pin(self.set_aside(request)).await.map_err(|error| {
                 DeliveryError::Retry(format!("cannot set a conflicting write aside: {error}"))
             })?;
@@ -234,21 +226,9 @@ impl Delivery for Placements {
 
 #[cfg(test)]
 mod tests {
-    use super::{Placement, is_private, write_refusal};
-    use quorate_base::env::UnixMillis;
+    use super::is_private;
 
-    #[test]
-    fn receiver_rejects_other_terms_and_waits_for_its_own_rejoin() {
-        let failed = [("a".to_owned(), UnixMillis(1))].into();
-        let placement = Placement { term: 2, failed, ..Placement::at("b") };
-        let accepts = |(site, term)| write_refusal(&placement, site, term).is_none();
 
-        assert_eq!(
-            [("b", 1), ("b", 2), ("b", 3), ("a", 2)].map(accepts),
-            [false, true, false, false],
-            "a site accepts a change too early"
-        );
-    }
 
     #[test]
     fn only_tls_and_loopback_are_private() {
