@@ -4,11 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_base::env::UnixMillis;
+use quorate_base::env::mutation::has_bug;
 
 use super::settings::{
     BucketSettings, Purpose, ReplicationRule, Subscription, SubscriptionId, SubscriptionRules,
 };
 use super::{BucketRecord, Registry, RegistryError, Versioning};
+
+/// The start of a rule whose bucket epoch is not fenced yet. No object counts as replicated by it.
+const NOT_YET: UnixMillis = UnixMillis(u64::MAX);
 
 impl Registry {
     /// Replaces the replication rules of a bucket with `rules`, which are grouped by target name.
@@ -23,7 +27,7 @@ impl Registry {
         rules: &BTreeMap<String, Vec<ReplicationRule>>,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
         let clock = &self.coordinator.context().clock;
-        self.change_settings_given_versioning(bucket, |settings, versioning| {
+        let changed = self.change_settings_given_versioning(bucket, |settings, versioning| {
             if versioning == Versioning::Suspended && !rules.is_empty() {
                 let reason = "Replication cannot be configured while versioning is suspended. \
                               Enable versioning first.";
@@ -32,7 +36,12 @@ impl Registry {
             replace_rules(settings, rules, clock.wall());
             Ok(())
         })
-        .await
+        .await?;
+let mut stored = changed.settings.subscriptions.iter().flat_map(Subscription::replication_rules);
+if !stored.any(|rule| rule.since == NOT_YET) { return Ok(Arc::clone(&changed)); }
+// Every write that followed the earlier rules is older than the end of the fence.
+let since = UnixMillis(self.coordinator.context().now().millis());
+self.change_settings_fenced(&changed, |settings| { date_rules(settings, &changed.settings, since); Ok(()) }).await
     }
 
     /// Makes the backfill queue all objects of these subscriptions again, including objects that
@@ -65,19 +74,31 @@ fn restart_backfill(subscription: &mut Subscription, now: UnixMillis) {
     subscription.covers_since = now.max(UnixMillis(subscription.covers_since.0.saturating_add(1)));
 }
 
+/// Sets the start of the new rules that were part of the settings `fenced`.
+fn date_rules(settings: &mut BucketSettings, fenced: &BucketSettings, since: UnixMillis) {
+for known in fenced.subscriptions.of(Purpose::Replication) {
+let current = settings.subscriptions.get_mut(known.id).map(|it| &mut it.rules);
+let Some(SubscriptionRules::Replication(rules)) = current else { continue };
+for rule in rules.iter_mut().filter(|rule| rule.since == NOT_YET) {
+if known.replication_rules().iter().any(|it| it.covers(rule)) { rule.since = since; }
+}
+}
+}
+
 fn replace_rules(
     settings: &mut BucketSettings,
     wanted: &BTreeMap<String, Vec<ReplicationRule>>,
     now: UnixMillis,
 ) {
-    let (mut subscriptions, mut widened) = (Vec::new(), Vec::new());
+    let start = if has_bug("rule-dated-before-fence") { now } else { NOT_YET };
+let (mut subscriptions, mut widened) = (Vec::new(), Vec::new());
     for (target, rules) in wanted {
         let existing = settings.subscriptions.find(Purpose::Replication, target);
         let former = existing.map(Subscription::replication_rules).unwrap_or_default();
         let mut rules = rules.clone();
         for rule in rules.iter_mut().filter(|rule| rule.enabled) {
             let covering: Vec<_> = former.iter().filter(|old| old.covers(rule)).collect();
-            rule.since = covering.iter().map(|old| old.since).min().unwrap_or(now);
+            rule.since = covering.iter().map(|old| old.since).min().unwrap_or(start);
             rule.resynced = covering.iter().any(|old| old.resynced);
             if !covering.iter().any(|old| old.backfills() || !rule.backfills()) {
                 widened.extend(existing.map(|subscription| subscription.id));
