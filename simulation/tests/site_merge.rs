@@ -18,181 +18,250 @@ use quorate_simulation::world::{WorldOptions, simulate};
 use quorate_sync::sites::{FailoverRequest, SetPlacementRequest};
 
 const BUCKET: &str = "data";
-const VERSIONED: &str = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+const VERSIONED: &str =
+    "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 
 /// Sites that all store [`BUCKET`], whose home is the first one. A day lasts four seconds.
 struct Sites(Deployment);
 
-fn with_sites(names: &[&'static str], mode: PlacementMode, test: impl AsyncFnOnce(&Sites, &[Site])) {
-simulate(Box::pin(async {
-let sites = Box::pin(Sites::start(names, mode)).await;
-Box::pin(test(&sites, &sites.0.clusters)).await;
-assert_eq!(sites.0.shut_down(), Vec::<String>::new());
-})).unwrap();
+fn with_sites(
+    names: &[&'static str],
+    mode: PlacementMode,
+    test: impl AsyncFnOnce(&Sites, &[Site]),
+) {
+    simulate(Box::pin(async {
+        let sites = Box::pin(Sites::start(names, mode)).await;
+        Box::pin(test(&sites, &sites.0.clusters)).await;
+        assert_eq!(sites.0.shut_down(), Vec::<String>::new());
+    }))
+    .unwrap();
 }
 
 impl Sites {
-async fn start(names: &[&'static str], mode: PlacementMode) -> Self {
-let mut options = ClusterOptions { nodes: 1, partitions: 8, ..ClusterOptions::default() };
-options.collection.lifecycle_day = Duration::from_secs(4);
-let clusters: Vec<_> = names.iter().map(|name| (*name, options)).collect();
-let world = WorldOptions { blocking_max: Duration::from_millis(4), ..WorldOptions::default() };
-let sites = Self(Deployment::start(Seed(1), &clusters, (&Config::default(), world)).await.unwrap());
-sites.0.join(names.len()).await.unwrap();
-let home = &sites.0.clusters[0];
-send(home, S3Request::bucket(Method::PUT)).await;
-if names.len() > 1 {
-let copies = Some(names[1..].iter().map(ToString::to_string).collect());
-let request = SetPlacementRequest { copies, mode: Some(mode), stale_reads: Some(true) };
-home.command(|node| async move { node.placements().configure(BUCKET, request).await }).await.unwrap();
-sites.sleep(8).await;
+    async fn start(names: &[&'static str], mode: PlacementMode) -> Self {
+        let mut options = ClusterOptions { nodes: 1, partitions: 8, ..ClusterOptions::default() };
+        options.collection.lifecycle_day = Duration::from_secs(4);
+        let clusters: Vec<_> = names.iter().map(|name| (*name, options)).collect();
+        let world =
+            WorldOptions { blocking_max: Duration::from_millis(4), ..WorldOptions::default() };
+        let sites =
+            Self(Deployment::start(Seed(1), &clusters, (&Config::default(), world)).await.unwrap());
+        sites.0.join(names.len()).await.unwrap();
+        let home = &sites.0.clusters[0];
+        send(home, S3Request::bucket(Method::PUT)).await;
+        if names.len() > 1 {
+            let copies = Some(names[1..].iter().map(ToString::to_string).collect());
+            let request = SetPlacementRequest { copies, mode: Some(mode), stale_reads: Some(true) };
+            home.command(|node| async move { node.placements().configure(BUCKET, request).await })
+                .await
+                .unwrap();
+            sites.sleep(8).await;
+        }
+        sites
+    }
+
+    async fn sleep(&self, seconds: u64) {
+        self.0.time.sleep(Duration::from_secs(seconds)).await;
+    }
+
+    /// Cuts `east` off, and makes `west` the home.
+    async fn fail_over(&self) {
+        self.0.internet.cut("east", "west");
+        self.0.internet.cut("west", "east");
+        let request = FailoverRequest { site: "east".to_owned(), force: true, ..<_>::default() };
+        self.0.clusters[1]
+            .command(|node| async move { node.placements().fail_over(request).await })
+            .await
+            .unwrap();
+        self.sleep(3).await;
+    }
+
+    async fn heal(&self) {
+        self.0.internet.heal();
+        self.sleep(10).await;
+    }
+
+    async fn assert_everywhere(&self, data: &str) {
+        for site in &self.0.clusters {
+            assert_eq!(send(site, object(Method::GET)).await.body, data, "at {}", site.name);
+        }
+    }
 }
-sites
+
+fn object(method: Method) -> S3Request {
+    S3Request::new(method, "key")
 }
 
-async fn sleep(&self, seconds: u64) { self.0.time.sleep(Duration::from_secs(seconds)).await; }
-
-/// Cuts `east` off, and makes `west` the home.
-async fn fail_over(&self) {
-self.0.internet.cut("east", "west");
-self.0.internet.cut("west", "east");
-let request = FailoverRequest { site: "east".to_owned(), force: true, ..<_>::default() };
-self.0.clusters[1].command(|node| async move { node.placements().fail_over(request).await }).await.unwrap();
-self.sleep(3).await;
+async fn send(site: &Site, request: S3Request) -> HttpResponse {
+    Box::pin(site.client(0).s3_ok(BUCKET, request)).await.unwrap()
 }
-
-async fn heal(&self) { self.0.internet.heal(); self.sleep(10).await; }
-
-async fn assert_everywhere(&self, data: &str) {
-for site in &self.0.clusters { assert_eq!(send(site, object(Method::GET)).await.body, data, "at {}", site.name); }
-}
-}
-
-fn object(method: Method) -> S3Request { S3Request::new(method, "key") }
-
-async fn send(site: &Site, request: S3Request) -> HttpResponse { Box::pin(site.client(0).s3_ok(BUCKET, request)).await.unwrap() }
 
 async fn configure(site: &Site, name: &str, xml: &str) {
-send(site, S3Request::bucket(Method::PUT).query(name, "").bytes(xml.to_owned())).await;
+    send(site, S3Request::bucket(Method::PUT).query(name, "").bytes(xml.to_owned())).await;
 }
 
 async fn set_lifecycle(site: &Site, action: &str) {
-let rule = format!("<Rule><Status>Enabled</Status><Filter></Filter>{action}</Rule>");
-configure(site, "lifecycle", &format!("<LifecycleConfiguration>{rule}</LifecycleConfiguration>")).await;
+    let rule = format!("<Rule><Status>Enabled</Status><Filter></Filter>{action}</Rule>");
+    configure(
+        site,
+        "lifecycle",
+        &format!("<LifecycleConfiguration>{rule}</LifecycleConfiguration>"),
+    )
+    .await;
 }
 
 /// Writes the key, and returns the version ID.
 async fn put(site: &Site, data: &'static str) -> String {
-send(site, object(Method::PUT).bytes(data)).await.header("x-amz-version-id").unwrap_or_default()
+    send(site, object(Method::PUT).bytes(data)).await.header("x-amz-version-id").unwrap_or_default()
 }
 
 #[test]
 fn expiry_does_not_affect_a_write_that_it_has_not_seen() {
-for is_versioned in [false, true] {
-with_sites(&["east", "west"], PlacementMode::Active, async |sites, all| {
-if is_versioned { configure(&all[0], "versioning", VERSIONED).await; }
-set_lifecycle(&all[0], "<Expiration><Days>10</Days></Expiration>").await;
-put(&all[0], "old").await;
-sites.sleep(35).await;
-sites.0.internet.cut("west", "east");
-put(&all[1], "new").await;
-sites.sleep(15).await;
-let expired = all[0].client(0).s3(BUCKET, object(Method::GET)).await.unwrap();
-assert_eq!(expired.status, StatusCode::NOT_FOUND);
+    for is_versioned in [false, true] {
+        with_sites(&["east", "west"], PlacementMode::Active, async |sites, all| {
+            if is_versioned {
+                configure(&all[0], "versioning", VERSIONED).await;
+            }
+            set_lifecycle(&all[0], "<Expiration><Days>10</Days></Expiration>").await;
+            put(&all[0], "old").await;
+            sites.sleep(35).await;
+            sites.0.internet.cut("west", "east");
+            put(&all[1], "new").await;
+            sites.sleep(15).await;
+            let expired = all[0].client(0).s3(BUCKET, object(Method::GET)).await.unwrap();
+            assert_eq!(expired.status, StatusCode::NOT_FOUND);
 
-sites.heal().await;
+            sites.heal().await;
 
-sites.assert_everywhere("new").await;
-});
-}
+            sites.assert_everywhere("new").await;
+        });
+    }
 }
 
 #[test]
 fn replaced_home_does_not_expire_a_version_that_is_current_again() {
-with_sites(&["east", "west"], PlacementMode::Follow, async |sites, all| {
-configure(&all[0], "versioning", VERSIONED).await;
-let action = "<NoncurrentVersionExpiration><NoncurrentDays>5</NoncurrentDays>\
+    with_sites(&["east", "west"], PlacementMode::Follow, async |sites, all| {
+        configure(&all[0], "versioning", VERSIONED).await;
+        let action = "<NoncurrentVersionExpiration><NoncurrentDays>5</NoncurrentDays>\
                       </NoncurrentVersionExpiration>";
-set_lifecycle(&all[0], action).await;
-put(&all[0], "good").await;
-let mistake = put(&all[0], "bad").await;
-sites.sleep(1).await;
-sites.fail_over().await;
-send(&all[1], object(Method::DELETE).query("versionId", &mistake)).await;
-sites.sleep(30).await;
+        set_lifecycle(&all[0], action).await;
+        put(&all[0], "good").await;
+        let mistake = put(&all[0], "bad").await;
+        sites.sleep(1).await;
+        sites.fail_over().await;
+        send(&all[1], object(Method::DELETE).query("versionId", &mistake)).await;
+        sites.sleep(30).await;
 
-sites.heal().await;
+        sites.heal().await;
 
-sites.assert_everywhere("good").await;
-});
+        sites.assert_everywhere("good").await;
+    });
 }
 
 #[test]
 fn write_reaches_a_third_site_although_its_home_cannot() {
-with_sites(&["east", "west", "north"], PlacementMode::Follow, async |sites, all| {
-sites.0.internet.cut("east", "north");
-put(&all[0], "relayed").await;
-sites.sleep(3).await;
+    with_sites(&["east", "west", "north"], PlacementMode::Follow, async |sites, all| {
+        sites.0.internet.cut("east", "north");
+        put(&all[0], "relayed").await;
+        sites.sleep(3).await;
 
-sites.assert_everywhere("relayed").await;
-});
+        sites.assert_everywhere("relayed").await;
+    });
 }
 
 #[test]
 fn concurrent_hold_voids_a_deletion_until_it_is_released() {
-with_sites(&["east", "west"], PlacementMode::Follow, async |sites, all| {
-configure(&all[0], "versioning", VERSIONED).await;
-let lock = "<ObjectLockEnabled>Enabled</ObjectLockEnabled>";
-configure(&all[0], "object-lock", &format!("<ObjectLockConfiguration>{lock}</ObjectLockConfiguration>")).await;
-let version = put(&all[0], "evidence").await;
-let delete = || object(Method::DELETE).query("versionId", &version);
-let hold = |status| object(Method::PUT).query("legal-hold", "").bytes(format!("<LegalHold><Status>{status}</Status></LegalHold>"));
-sites.sleep(1).await;
-sites.fail_over().await;
-send(&all[0], delete()).await;
-send(&all[1], hold("ON")).await;
+    with_sites(&["east", "west"], PlacementMode::Follow, async |sites, all| {
+        configure(&all[0], "versioning", VERSIONED).await;
+        let lock = "<ObjectLockEnabled>Enabled</ObjectLockEnabled>";
+        configure(
+            &all[0],
+            "object-lock",
+            &format!("<ObjectLockConfiguration>{lock}</ObjectLockConfiguration>"),
+        )
+        .await;
+        let version = put(&all[0], "evidence").await;
+        let delete = || object(Method::DELETE).query("versionId", &version);
+        let hold = |status| {
+            object(Method::PUT)
+                .query("legal-hold", "")
+                .bytes(format!("<LegalHold><Status>{status}</Status></LegalHold>"))
+        };
+        sites.sleep(1).await;
+        sites.fail_over().await;
+        send(&all[0], delete()).await;
+        send(&all[1], hold("ON")).await;
 
-sites.heal().await;
-sites.assert_everywhere("evidence").await;
+        sites.heal().await;
+        sites.assert_everywhere("evidence").await;
 
-send(&all[1], hold("OFF")).await;
-send(&all[1], delete()).await;
-sites.sleep(3).await;
-for site in all {
-let response = site.client(0).s3(BUCKET, object(Method::GET)).await.unwrap();
-assert_eq!(response.status, StatusCode::NOT_FOUND, "at {}", site.name);
-}
-});
+        send(&all[1], hold("OFF")).await;
+        send(&all[1], delete()).await;
+        sites.sleep(3).await;
+        for site in all {
+            let response = site.client(0).s3(BUCKET, object(Method::GET)).await.unwrap();
+            assert_eq!(response.status, StatusCode::NOT_FOUND, "at {}", site.name);
+        }
+    });
 }
 
 /// Replicates the keys with the prefixes `0/` to `last/` to the target `backup`.
 async fn replicate_prefixes(site: &Site, last: u32) {
-let rules: Vec<String> = (0..=last).map(|it| format!("<Rule><Status>Enabled</Status><Prefix>{it}/</Prefix>\
-                 <Destination><Bucket>arn:aws:s3:::backup</Bucket></Destination></Rule>")).collect();
-configure(site, "replication", &format!("<ReplicationConfiguration>{}</ReplicationConfiguration>", rules.concat())).await;
+    let rules: Vec<String> = (0..=last)
+        .map(|it| {
+            format!(
+                "<Rule><Status>Enabled</Status><Prefix>{it}/</Prefix>\
+                 <Destination><Bucket>arn:aws:s3:::backup</Bucket></Destination></Rule>"
+            )
+        })
+        .collect();
+    configure(
+        site,
+        "replication",
+        &format!("<ReplicationConfiguration>{}</ReplicationConfiguration>", rules.concat()),
+    )
+    .await;
 }
 
 #[test]
 fn write_that_overlaps_with_a_new_rule_is_not_falsely_completed() {
-with_sites(&["east", "west"], PlacementMode::Active, async |sites, all| {
-// The target does not exist, so no write can be complete.
-let s3 = RemoteBucket { bucket: BUCKET.to_owned(), region: REGION.to_owned(), access_key_id: ACCESS_KEY.to_owned(), secret_access_key: Secret(SECRET_KEY.to_owned()) };
-let target = Target { s3: Some(s3), ..Target::new("backup", "https://nowhere".parse().unwrap()) };
-all[0].command(|node| async move { node.registry().add_target(target).await }).await.unwrap();
-for prefix in 0..3 {
-let write = async |number: u64| {
-sites.0.time.sleep(Duration::from_millis(number * 10)).await;
-let key = format!("{prefix}/{number}");
-all[1].client(0).s3_ok(BUCKET, S3Request::new(Method::PUT, &key).bytes("data")).await.map(|_| key)
-};
-let ((), keys) = join(replicate_prefixes(&all[0], prefix), join_all((0..20).map(write))).await;
-sites.sleep(2).await;
-let mut statuses = Vec::new();
-for key in keys.into_iter().flatten().chain([write(99).await.unwrap()]) {
-statuses.extend(send(&all[1], S3Request::new(Method::HEAD, &key)).await.header("x-amz-replication-status"));
-}
-statuses.dedup();
-assert_eq!(statuses, ["PENDING"], "for rule {prefix}");
-}
-});
+    with_sites(&["east", "west"], PlacementMode::Active, async |sites, all| {
+        // The target does not exist, so no write can be complete.
+        let s3 = RemoteBucket {
+            bucket: BUCKET.to_owned(),
+            region: REGION.to_owned(),
+            access_key_id: ACCESS_KEY.to_owned(),
+            secret_access_key: Secret(SECRET_KEY.to_owned()),
+        };
+        let target =
+            Target { s3: Some(s3), ..Target::new("backup", "https://nowhere".parse().unwrap()) };
+        all[0]
+            .command(|node| async move { node.registry().add_target(target).await })
+            .await
+            .unwrap();
+        for prefix in 0..3 {
+            let write = async |number: u64| {
+                sites.0.time.sleep(Duration::from_millis(number * 10)).await;
+                let key = format!("{prefix}/{number}");
+                all[1]
+                    .client(0)
+                    .s3_ok(BUCKET, S3Request::new(Method::PUT, &key).bytes("data"))
+                    .await
+                    .map(|_| key)
+            };
+            let ((), keys) =
+                join(replicate_prefixes(&all[0], prefix), join_all((0..20).map(write))).await;
+            sites.sleep(2).await;
+            let mut statuses = Vec::new();
+            for key in keys.into_iter().flatten().chain([write(99).await.unwrap()]) {
+                statuses.extend(
+                    send(&all[1], S3Request::new(Method::HEAD, &key))
+                        .await
+                        .header("x-amz-replication-status"),
+                );
+            }
+            statuses.dedup();
+            assert_eq!(statuses, ["PENDING"], "for rule {prefix}");
+        }
+    });
 }

@@ -28,18 +28,19 @@ pub(super) fn term_of(bucket: &BucketRecord) -> u64 {
 pub(super) struct ChangeStamper {
     /// The stamp of the write, unless the replaced state has a greater one.
     floor: ChangeStamp,
-/// A number that distinguishes this site's copy of the bucket from the other copies.
-writer: u32,
-/// Whether a lifecycle rule makes the write.
-is_expiry: bool,
+    /// A number that distinguishes this site's copy of the bucket from the other copies.
+    writer: u32,
+    /// Whether a lifecycle rule makes the write.
+    is_expiry: bool,
 }
 
 impl Catalog {
-/// Returns whether this catalog's writes are expirations, which rank directly above the state that
-/// they expire (I13).
-pub(super) fn is_expiring(&self) -> bool {
-self.context.as_ref().is_some_and(|it| it.source == ChangeSource::Lifecycle) && !has_bug("expiry-ranked-by-time")
-}
+    /// Returns whether this catalog's writes are expirations, which rank directly above the state that
+    /// they expire (I13).
+    pub(super) fn is_expiring(&self) -> bool {
+        self.context.as_ref().is_some_and(|it| it.source == ChangeSource::Lifecycle)
+            && !has_bug("expiry-ranked-by-time")
+    }
 
     /// Returns the stamper for a write that started at `time`, or `None` if the bucket is not
     /// replicated.
@@ -52,7 +53,11 @@ self.context.as_ref().is_some_and(|it| it.source == ChangeSource::Lifecycle) && 
             let [a, b, c, d, ..] = self.coordinator.context().entropy.next_u64().to_le_bytes();
             let salt = u32::from_le_bytes([a, b, c, d]);
             let [a, b, c, d, ..] = *bucket.id.as_bytes();
-ChangeStamper { floor: ChangeStamp { term: term_of(bucket), time, salt }, writer: u32::from_le_bytes([a, b, c, d]), is_expiry: self.is_expiring() }
+            ChangeStamper {
+                floor: ChangeStamp { term: term_of(bucket), time, salt },
+                writer: u32::from_le_bytes([a, b, c, d]),
+                is_expiry: self.is_expiring(),
+            }
         })
     }
 }
@@ -65,37 +70,57 @@ impl ChangeStamper {
         new: &mut ObjectRow,
         outbox: &mut Outbox,
     ) {
-        if let Some(state) = new.version_state { if state.is_null { outbox.null_term = Some(self.floor.term); } return; }
+        if let Some(state) = new.version_state {
+            if state.is_null {
+                outbox.null_term = Some(self.floor.term);
+            }
+            return;
+        }
         let object = current.and_then(|row| Some(row.object.as_ref()?.stamps_at(row.written())));
         let previous = object.iter().chain(outbox.deleted.as_deref()).max_by_key(|it| it.data);
-let previous = previous.cloned().unwrap_or_default();
-let stamps = Box::new(match self.is_expiry && new.object.is_none() {
-true => Stamps { base: previous.base, is_expiry: true, ..Stamps::of_data(previous.data.successor()) },
-false => self.replacing(&previous),
-});
+        let previous = previous.cloned().unwrap_or_default();
+        let stamps = Box::new(match self.is_expiry && new.object.is_none() {
+            true => Stamps {
+                base: previous.base,
+                is_expiry: true,
+                ..Stamps::of_data(previous.data.successor())
+            },
+            false => self.replacing(&previous),
+        });
         match &mut new.object {
             Some(object) => object.stamps = Some(stamps),
             None => outbox.deleted = Some(stamps),
         }
     }
 
-/// Returns the stamps of new data or of a deletion that replaces `previous`.
-fn replacing(&self, previous: &Stamps) -> Stamps {
-let data = self.floor.above(previous.data).above(previous.survived.unwrap_or_default());
-// No write can conflict with the first term of a placement.
-let starts_term = data.term > previous.data.term.max(1);
-Stamps { base: if starts_term { Some(previous.data) } else { previous.base }, ..Stamps::of_data(data) }
-}
+    /// Returns the stamps of new data or of a deletion that replaces `previous`.
+    fn replacing(&self, previous: &Stamps) -> Stamps {
+        let data = self.floor.above(previous.data).above(previous.survived.unwrap_or_default());
+        // No write can conflict with the first term of a placement.
+        let starts_term = data.term > previous.data.term.max(1);
+        Stamps {
+            base: if starts_term { Some(previous.data) } else { previous.base },
+            ..Stamps::of_data(data)
+        }
+    }
 
-/// Stamps a change of the metadata of `object`, whose data was written at `written`.
-pub(super) fn stamp_metadata(&self, kind: EventKind, object: &mut StoredObject, written: HybridTime) {
-let mut stamps = object.stamps_at(written);
-let mut fields = stamps.fields();
-stamps.metadata = self.floor.above(stamps.latest());
-fields.record(kind, stamps.metadata, self.writer);
-if is_planted(Mutation::MetadataStampsData) { stamps.data = stamps.metadata; }
-object.stamps = Some(Box::new(Stamps { fields: Some(Box::new(fields)), source: None, ..stamps }));
-}
+    /// Stamps a change of the metadata of `object`, whose data was written at `written`.
+    pub(super) fn stamp_metadata(
+        &self,
+        kind: EventKind,
+        object: &mut StoredObject,
+        written: HybridTime,
+    ) {
+        let mut stamps = object.stamps_at(written);
+        let mut fields = stamps.fields();
+        stamps.metadata = self.floor.above(stamps.latest());
+        fields.record(kind, stamps.metadata, self.writer);
+        if is_planted(Mutation::MetadataStampsData) {
+            stamps.data = stamps.metadata;
+        }
+        object.stamps =
+            Some(Box::new(Stamps { fields: Some(Box::new(fields)), source: None, ..stamps }));
+    }
 
     /// Stamps a change of the metadata in a version's row.
     pub(super) fn stamp_version(&self, kind: EventKind, row: &mut VersionRow) {
@@ -109,7 +134,7 @@ object.stamps = Some(Box::new(Stamps { fields: Some(Box::new(fields)), source: N
     pub(super) fn stamps_of_deletion(&self, deleted: Option<&StoredObject>) -> Stamps {
         let seen = deleted.and_then(|object| object.stamps.as_deref()).cloned().unwrap_or_default();
         let stamps = self.replacing(&seen);
-Stamps { metadata: seen.metadata, fields: seen.fields, is_expiry: self.is_expiry, ..stamps }
+        Stamps { metadata: seen.metadata, fields: seen.fields, is_expiry: self.is_expiry, ..stamps }
     }
 }
 

@@ -14,16 +14,20 @@ use quorate_sync::sites::Placements;
 use super::start::Node;
 
 /// The delivering component for each purpose.
-struct Deliveries { by_purpose: BTreeMap<Purpose, Arc<dyn Delivery>>, placements: Arc<Placements> }
+struct Deliveries {
+    by_purpose: BTreeMap<Purpose, Arc<dyn Delivery>>,
+    placements: Arc<Placements>,
+}
 
 #[async_trait]
 impl Delivery for Deliveries {
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
         let purpose = request.subscription.purpose();
         let unsupported = || format!("this node cannot deliver {} changes", purpose.name());
-        let delivery = self.by_purpose.get(&purpose).ok_or_else(|| DeliveryError::Retry(unsupported()))?;
+        let delivery =
+            self.by_purpose.get(&purpose).ok_or_else(|| DeliveryError::Retry(unsupported()))?;
         self.placements.await_sender(request).await?;
-delivery.deliver(request).await
+        delivery.deliver(request).await
     }
 
     fn backlog_limit(&self, target: &str) -> Option<BacklogLimit> {
@@ -40,14 +44,15 @@ impl Node {
 
 /// Creates the production deliveries of a node, and starts its dispatcher.
 pub(super) fn start(node: &Arc<Node>) {
-    let mut deliveries = Deliveries { by_purpose: BTreeMap::new(), placements: Arc::clone(node.placements()) };
-node.placements().serve_relays();
+    let mut deliveries =
+        Deliveries { by_purpose: BTreeMap::new(), placements: Arc::clone(node.placements()) };
+    node.placements().serve_relays();
     if let Some(notifier) = node.notifier.get() {
         deliveries.by_purpose.insert(Purpose::Notification, Arc::new(notifier.clone()));
     }
-    let replicator = node.replicator.get_or_init(|| {
-        Arc::new(Replicator::new(node.catalog.clone(), node.connector()))
-    });
+    let replicator = node
+        .replicator
+        .get_or_init(|| Arc::new(Replicator::new(node.catalog.clone(), node.connector())));
     deliveries.by_purpose.insert(Purpose::Replication, Arc::clone(replicator) as Arc<dyn Delivery>);
     node.workers.start([backfill_worker(node.catalog.clone())]);
     deliveries.by_purpose.insert(Purpose::Site, Arc::clone(node.placements()) as Arc<dyn Delivery>);

@@ -27,21 +27,29 @@ impl Registry {
         rules: &BTreeMap<String, Vec<ReplicationRule>>,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
         let clock = &self.coordinator.context().clock;
-        let changed = self.change_settings_given_versioning(bucket, |settings, versioning| {
-            if versioning == Versioning::Suspended && !rules.is_empty() {
-                let reason = "Replication cannot be configured while versioning is suspended. \
+        let changed = self
+            .change_settings_given_versioning(bucket, |settings, versioning| {
+                if versioning == Versioning::Suspended && !rules.is_empty() {
+                    let reason = "Replication cannot be configured while versioning is suspended. \
                               Enable versioning first.";
-                return Err(RegistryError::Refused { reason: reason.to_owned() });
-            }
-            replace_rules(settings, rules, clock.wall());
+                    return Err(RegistryError::Refused { reason: reason.to_owned() });
+                }
+                replace_rules(settings, rules, clock.wall());
+                Ok(())
+            })
+            .await?;
+        let mut stored =
+            changed.settings.subscriptions.iter().flat_map(Subscription::replication_rules);
+        if !stored.any(|rule| rule.since == NOT_YET) {
+            return Ok(Arc::clone(&changed));
+        }
+        // Every write that followed the earlier rules is older than the end of the fence.
+        let since = UnixMillis(self.coordinator.context().now().millis());
+        self.change_settings_fenced(&changed, |settings| {
+            date_rules(settings, &changed.settings, since);
             Ok(())
         })
-        .await?;
-let mut stored = changed.settings.subscriptions.iter().flat_map(Subscription::replication_rules);
-if !stored.any(|rule| rule.since == NOT_YET) { return Ok(Arc::clone(&changed)); }
-// Every write that followed the earlier rules is older than the end of the fence.
-let since = UnixMillis(self.coordinator.context().now().millis());
-self.change_settings_fenced(&changed, |settings| { date_rules(settings, &changed.settings, since); Ok(()) }).await
+        .await
     }
 
     /// Makes the backfill queue all objects of these subscriptions again, including objects that
@@ -76,13 +84,15 @@ fn restart_backfill(subscription: &mut Subscription, now: UnixMillis) {
 
 /// Sets the start of the new rules that were part of the settings `fenced`.
 fn date_rules(settings: &mut BucketSettings, fenced: &BucketSettings, since: UnixMillis) {
-for known in fenced.subscriptions.of(Purpose::Replication) {
-let current = settings.subscriptions.get_mut(known.id).map(|it| &mut it.rules);
-let Some(SubscriptionRules::Replication(rules)) = current else { continue };
-for rule in rules.iter_mut().filter(|rule| rule.since == NOT_YET) {
-if known.replication_rules().iter().any(|it| it.covers(rule)) { rule.since = since; }
-}
-}
+    for known in fenced.subscriptions.of(Purpose::Replication) {
+        let current = settings.subscriptions.get_mut(known.id).map(|it| &mut it.rules);
+        let Some(SubscriptionRules::Replication(rules)) = current else { continue };
+        for rule in rules.iter_mut().filter(|rule| rule.since == NOT_YET) {
+            if known.replication_rules().iter().any(|it| it.covers(rule)) {
+                rule.since = since;
+            }
+        }
+    }
 }
 
 fn replace_rules(
@@ -91,7 +101,7 @@ fn replace_rules(
     now: UnixMillis,
 ) {
     let start = if has_bug("rule-dated-before-fence") { now } else { NOT_YET };
-let (mut subscriptions, mut widened) = (Vec::new(), Vec::new());
+    let (mut subscriptions, mut widened) = (Vec::new(), Vec::new());
     for (target, rules) in wanted {
         let existing = settings.subscriptions.find(Purpose::Replication, target);
         let former = existing.map(Subscription::replication_rules).unwrap_or_default();

@@ -58,10 +58,10 @@ pub(super) struct ReplicaEffect {
     pub(super) deleted: Option<Stamps>,
     /// The name of a deleted `null` version.
     pub(super) null_floor: Option<VersionName>,
-/// The term of a `null` version that becomes the newest one.
-pub(super) null_term: Option<u64>,
-/// The subscribers to which the change is passed on.
-pub(super) relay: Relay,
+    /// The term of a `null` version that becomes the newest one.
+    pub(super) null_term: Option<u64>,
+    /// The subscribers to which the change is passed on.
+    pub(super) relay: Relay,
 }
 
 /// The reason that a subscribed row was not written.
@@ -88,7 +88,7 @@ struct Draft<'a> {
     /// The object after the change.
     after: Option<&'a StoredObject>,
     is_version_deletion: bool,
-relay: Relay,
+    relay: Relay,
 }
 
 /// The inputs from which one write derives its outbox entry.
@@ -163,12 +163,16 @@ impl ChangeRecorder {
         };
         let count = outbox.entries.len();
         let was_full = outbox.is_full();
-        let relay = match effect { Effect::Replica(it) => it.relay, _ => Relay::default() };
-let draft = Draft { kind, version, before, after, is_version_deletion: false, relay };
-if let Some(event) = self.add_in_event_order(&mut outbox, current, draft)? {
-let stamps = new.object.as_mut().map_or(&mut outbox.deleted, |object| &mut object.stamps);
-stamps.iter_mut().for_each(|stamps| stamps.event = Some(event));
-}
+        let relay = match effect {
+            Effect::Replica(it) => it.relay,
+            _ => Relay::default(),
+        };
+        let draft = Draft { kind, version, before, after, is_version_deletion: false, relay };
+        if let Some(event) = self.add_in_event_order(&mut outbox, current, draft)? {
+            let stamps =
+                new.object.as_mut().map_or(&mut outbox.deleted, |object| &mut object.stamps);
+            stamps.iter_mut().for_each(|stamps| stamps.event = Some(event));
+        }
         match was_full && outbox.entries.len() > count {
             true => Err(RecordError::OutboxFull),
             false => Ok(outbox),
@@ -199,12 +203,18 @@ stamps.iter_mut().for_each(|stamps| stamps.event = Some(event));
         match (effect, &self.stamper) {
             (Effect::Replica(replica), _) => {
                 outbox.deleted = replica.deleted.clone().map(Box::new).or(outbox.deleted.take());
-                outbox.null_floor = outbox.null_floor.max(replica.null_floor); outbox.null_term = replica.null_term.or(outbox.null_term);
+                outbox.null_floor = outbox.null_floor.max(replica.null_floor);
+                outbox.null_term = replica.null_term.or(outbox.null_term);
             }
             (Effect::Write, Some(stamper)) => stamper.stamp_write(current, new, outbox),
             (Effect::Metadata, Some(stamper)) => {
-let written = current.map(ObjectRow::written).unwrap_or_default();
-if let Some((kind, object)) = kind.filter(|it| it.is_metadata_change()).zip(new.object.as_mut()) { stamper.stamp_metadata(kind, object, written); } }
+                let written = current.map(ObjectRow::written).unwrap_or_default();
+                if let Some((kind, object)) =
+                    kind.filter(|it| it.is_metadata_change()).zip(new.object.as_mut())
+                {
+                    stamper.stamp_metadata(kind, object, written);
+                }
+            }
             _ => {}
         }
     }
@@ -228,8 +238,10 @@ if let Some((kind, object)) = kind.filter(|it| it.is_metadata_change()).zip(new.
         } else {
             self.metadata_kind(before, new.object())
         };
-        if let Some((stamper, kind)) = self.stamper.zip(kind.filter(|it| it.is_metadata_change())) { stamper.stamp_version(kind, new); }
-self.add_to_version(outbox, (kind, Relay::default()), (Some(version), before), new)
+        if let Some((stamper, kind)) = self.stamper.zip(kind.filter(|it| it.is_metadata_change())) {
+            stamper.stamp_version(kind, new);
+        }
+        self.add_to_version(outbox, (kind, Relay::default()), (Some(version), before), new)
     }
 
     /// Works like [`ChangeRecorder::for_version`] for a change of another cluster.
@@ -251,21 +263,22 @@ self.add_to_version(outbox, (kind, Relay::default()), (Some(version), before), n
 
     fn add_to_version(
         &self,
-        mut outbox: Outbox, (kind, relay): (Option<EventKind>, Relay),
+        mut outbox: Outbox,
+        (kind, relay): (Option<EventKind>, Relay),
         (version, before): (Option<VersionId>, Option<&StoredObject>),
         new: &VersionRow,
     ) -> Result<Outbox, CatalogError> {
         let Some(kind) = kind else { return Ok(outbox) };
         let (is_version_deletion, after) = (new.stored.is_none(), new.object());
         // A version row has no overflow rows. Its one deletion is always accepted, and so is the
-// change of another site, because two full rows would wait for each other.
+        // change of another site, because two full rows would wait for each other.
         if outbox.is_full() && !is_version_deletion && self.sending_site().is_none() {
             let reason = "too many changes of this version have not been delivered yet; check the \
                           bucket's targets with 'quorate target list'";
             return Err(CatalogError::SlowDown { reason: reason.to_owned() });
         }
         self.add(&mut outbox, &Draft { kind, version, before, after, is_version_deletion, relay })?;
-relay::fold_relayed_changes(&mut outbox);
+        relay::fold_relayed_changes(&mut outbox);
         Ok(outbox)
     }
 
@@ -275,9 +288,11 @@ relay::fold_relayed_changes(&mut outbox);
         before: Option<&StoredObject>,
         after: Option<&StoredObject>,
     ) -> Option<EventKind> {
-        if !effect.changes_metadata { return effect.kind; }
-// The other clusters need the merged stamps even if no field has changed here.
-self.metadata_kind(before, after).or(self.sending_site().map(|_| EventKind::PutAcl))
+        if !effect.changes_metadata {
+            return effect.kind;
+        }
+        // The other clusters need the merged stamps even if no field has changed here.
+        self.metadata_kind(before, after).or(self.sending_site().map(|_| EventKind::PutAcl))
     }
 
     /// Counts the events that the committed write dropped.
@@ -313,7 +328,7 @@ self.metadata_kind(before, after).or(self.sending_site().map(|_| EventKind::PutA
             summary.requester.clone_from(&self.context.requester);
         }
         self.sending_site().into_iter().for_each(|site| summary.set_relayed_from(site));
-if !self.is_versioned {
+        if !self.is_versioned {
             replicated.iter().for_each(|subscription| outbox.coalesce(subscription.id));
         }
         outbox.push(self.times, subscribers.iter().map(|it| it.id).collect(), summary);

@@ -108,7 +108,8 @@ pub(super) fn admit(
     ])?;
     let order = HybridTime(change.name.not_before());
     let Stamps { data, metadata, survived, .. } = change.stamps;
-let times = [order, change.written, data.time, metadata.time, survived.unwrap_or_default().time];
+    let times =
+        [order, change.written, data.time, metadata.time, survived.unwrap_or_default().time];
     let lead = |time: HybridTime| Duration::from_millis(time.millis().saturating_sub(now.0));
     if times.into_iter().any(|time| lead(time) > CLOCK_LEAD_MAX) {
         return Err(ReplicaError::Unready(
@@ -124,7 +125,7 @@ let times = [order, change.written, data.time, metadata.time, survived.unwrap_or
             (object.settings.owner, object.settings.acl) = (None, None);
         }
     }
-    
+
     Ok(())
 }
 

@@ -78,13 +78,16 @@ pub struct ReplicaChange {
     pub(super) written: HybridTime,
     pub(super) stamps: Stamps,
     pub(super) state: SourceState,
-/// The creation time of the sender's bucket, if it is placed at sites. Terms are comparable between
-/// changes with the same origin.
-#[serde(default, skip_serializing_if = "Option::is_none")] pub(super) origin: Option<u64>,
-/// The term in which a `null` version was written.
-#[serde(default, skip_serializing_if = "Option::is_none")] pub(super) null_term: Option<u64>,
-/// Whether the sender has received the change from another site.
-#[serde(default, skip_serializing_if = "std::ops::Not::not")] pub(super) is_relayed: bool,
+    /// The creation time of the sender's bucket, if it is placed at sites. Terms are comparable between
+    /// changes with the same origin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) origin: Option<u64>,
+    /// The term in which a `null` version was written.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) null_term: Option<u64>,
+    /// Whether the sender has received the change from another site.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_relayed: bool,
 }
 
 impl ReplicaChange {

@@ -9,15 +9,15 @@ use crate::error::CatalogError;
 use crate::object_record::RecordUpdate;
 use crate::rows::{ObjectRow, OutboxRow, VersionContents, VersionName, VersionRow, VersionState};
 use crate::versions::{VersionUpdate, version_row};
-use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::log;
+use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_cluster::tables::VersionOrder;
 
 use super::change::ReplicaOutcome;
 use super::merge::{Decision, Incoming};
 use super::receiver::{ReplicaReceiver, Step};
-use super::versioned::{RowUpdate, holds_version, merge_in_row, source_after};
 use super::unversioned::merge_in_record;
+use super::versioned::{RowUpdate, holds_version, merge_in_row, source_after};
 
 /// A version that the object record holds, with the write of that record.
 type HeldVersion = (VersionOrder, VersionContents);
@@ -37,7 +37,7 @@ impl ReplicaReceiver<'_> {
         // The deleted `null` version had replaced all older ones at the sender.
         if let Some(older) = null.filter(|null| incoming.change.is_null && *null < name) {
             incoming.check_null_saved(record.as_ref())?;
-let mut replaced = Incoming::clone(incoming);
+            let mut replaced = Incoming::clone(incoming);
             replaced.change.name = older;
             Box::pin(self.delete_version(&Arc::new(replaced), record)).await?;
             let record = self.catalog.read_object_row(self.bucket, key).await?.row;
@@ -72,27 +72,35 @@ let mut replaced = Incoming::clone(incoming);
     }
 
     /// Records that a version survives a deletion that missed one of its locks, and queues the version
-/// for the sites that have deleted it.
-async fn void_deletion(&self, incoming: &Arc<Incoming>, record: Option<&ObjectRow>) -> Result<ReplicaOutcome, CatalogError> {
-let (shared, name) = (Arc::clone(incoming), incoming.change.name);
-let begun = self.catalog.coordinator.context().now();
-log::warn!(bucket = %self.bucket.name, key = incoming.change.key.as_str(), "kept a locked version that another site deleted");
-// If the lock was released in the meantime, the deletion starts again.
-if holds_version(record, name) {
-let step = move |current: Option<&ObjectRow>, inline: &Bytes| match merge_in_record(&shared, current, inline)? {
-Step::Write(update) if holds_version(current, name) && update.object.is_some() => Ok(Step::Write(update)),
-_ => Err(CatalogError::Overtaken),
-};
-return self.update_record(&incoming.change.key, begun, step).await;
-}
-let step = move |row: Option<&VersionRow>| match merge_in_row(&shared, None, row)? {
-Step::Write(update) if update.1.changes_metadata => Ok(Step::Write(update)),
-_ => Err(CatalogError::Overtaken),
-};
-self.update_row_of(incoming, (name, record), begun, step).await
-}
+    /// for the sites that have deleted it.
+    async fn void_deletion(
+        &self,
+        incoming: &Arc<Incoming>,
+        record: Option<&ObjectRow>,
+    ) -> Result<ReplicaOutcome, CatalogError> {
+        let (shared, name) = (Arc::clone(incoming), incoming.change.name);
+        let begun = self.catalog.coordinator.context().now();
+        log::warn!(bucket = %self.bucket.name, key = incoming.change.key.as_str(), "kept a locked version that another site deleted");
+        // If the lock was released in the meantime, the deletion starts again.
+        if holds_version(record, name) {
+            let step = move |current: Option<&ObjectRow>, inline: &Bytes| match merge_in_record(
+                &shared, current, inline,
+            )? {
+                Step::Write(update) if holds_version(current, name) && update.object.is_some() => {
+                    Ok(Step::Write(update))
+                }
+                _ => Err(CatalogError::Overtaken),
+            };
+            return self.update_record(&incoming.change.key, begun, step).await;
+        }
+        let step = move |row: Option<&VersionRow>| match merge_in_row(&shared, None, row)? {
+            Step::Write(update) if update.1.changes_metadata => Ok(Step::Write(update)),
+            _ => Err(CatalogError::Overtaken),
+        };
+        self.update_row_of(incoming, (name, record), begun, step).await
+    }
 
-/// Follows the steps of a local deletion, but writes a tombstone for an unknown version too.
+    /// Follows the steps of a local deletion, but writes a tombstone for an unknown version too.
     async fn delete_version(
         &self,
         incoming: &Arc<Incoming>,
@@ -121,9 +129,11 @@ self.update_row_of(incoming, (name, record), begun, step).await
         let begun = catalog.coordinator.context().now();
         let written = self.update_row_of(incoming, (name, record.as_ref()), begun, step);
         let outcome = match Box::pin(written).await {
-Err(CatalogError::Locked) if incoming.is_from_site() => return Box::pin(self.void_deletion(incoming, record.as_ref())).await,
-result => result?,
-};
+            Err(CatalogError::Locked) if incoming.is_from_site() => {
+                return Box::pin(self.void_deletion(incoming, record.as_ref())).await;
+            }
+            result => result?,
+        };
         Box::pin(catalog.finish_current_deletion(bucket, key)).await?;
         // A concurrent change of the object record has made the tombstone void.
         let must_be_gone = is_held && outcome == ReplicaOutcome::Applied;

@@ -4,14 +4,14 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
+use crate::change_recorder::Relay;
 use crate::checksum::split_by_compatibility;
 use crate::error::CatalogError;
 use crate::locks::Bypass;
 use crate::records::ObjectSettings;
-use crate::change_recorder::Relay;
-use crate::rows::{SourceStamps,
-    ChangeStamp, ObjectRow, OutboxRow, Stamps, StoredObject, VersionContents, VersionName,
-    VersionRow, VersionState,
+use crate::rows::{
+    ChangeStamp, ObjectRow, OutboxRow, SourceStamps, Stamps, StoredObject, VersionContents,
+    VersionName, VersionRow, VersionState,
 };
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
@@ -32,8 +32,8 @@ pub(super) enum Decision {
     /// The local data stays, and this object replaces its metadata.
     Amend(Box<StoredObject>),
     /// The change replaces the local state. The value is the stamp of a replaced unversioned state,
-/// or zero.
-Replace(ChangeStamp),
+    /// or zero.
+    Replace(ChangeStamp),
 }
 
 /// The decision for a change that replaces no unversioned state.
@@ -44,8 +44,8 @@ const STORE: Decision = Decision::Replace(ChangeStamp { term: 0, time: HybridTim
 pub(super) struct Incoming {
     pub(super) change: ReplicaChange,
     pub(super) sender: ReplicaSender,
-/// The subscription through which this site's changes reach the sending site.
-pub(super) to_sender: Option<SubscriptionId>,
+    /// The subscription through which this site's changes reach the sending site.
+    pub(super) to_sender: Option<SubscriptionId>,
     /// The term of the local bucket.
     pub(super) term: u64,
     /// The local bucket's object lock configuration.
@@ -72,51 +72,69 @@ impl Incoming {
         if self.is_from_site() { received } else { ChangeStamp { term: local.term, ..received } }
     }
 
-/// Returns the stamps to store if the change replaces the state with the stamp `replaced`.
-pub(super) fn stamps(&self, replaced: ChangeStamp) -> Stamps {
-let received = &self.change.stamps;
-if self.is_from_site() { return received.clone(); }
-let localized = |stamp| ChangeStamp { term: self.term.max(replaced.term), ..stamp };
-let Stamps { data, metadata, .. } = *received;
-let source = self.change.origin.map(|bucket| Box::new(SourceStamps { bucket, data, metadata }));
-// The change may have won by its term at the source. This bucket's own sites must agree.
-let floor = if source.is_some() { replaced.successor() } else { ChangeStamp::default() };
-Stamps { metadata: if metadata.is_zero() { metadata } else { localized(metadata) }, is_replica: true,
-survived: received.survived.map(localized), source, ..Stamps::of_data(localized(data).max(floor)) }
-}
+    /// Returns the stamps to store if the change replaces the state with the stamp `replaced`.
+    pub(super) fn stamps(&self, replaced: ChangeStamp) -> Stamps {
+        let received = &self.change.stamps;
+        if self.is_from_site() {
+            return received.clone();
+        }
+        let localized = |stamp| ChangeStamp { term: self.term.max(replaced.term), ..stamp };
+        let Stamps { data, metadata, .. } = *received;
+        let source =
+            self.change.origin.map(|bucket| Box::new(SourceStamps { bucket, data, metadata }));
+        // The change may have won by its term at the source. This bucket's own sites must agree.
+        let floor = if source.is_some() { replaced.successor() } else { ChangeStamp::default() };
+        Stamps {
+            metadata: if metadata.is_zero() { metadata } else { localized(metadata) },
+            is_replica: true,
+            survived: received.survived.map(localized),
+            source,
+            ..Stamps::of_data(localized(data).max(floor))
+        }
+    }
 
-/// Returns the stamps of `local` at its source, if the change comes from a site of that source.
-pub(super) fn common_source<'a>(&self, local: &'a Stamps) -> Option<&'a SourceStamps> {
-let is_comparable = !self.is_from_site() && !has_bug("backup-ignores-terms");
-local.source.as_deref().filter(|it| is_comparable && Some(it.bucket) == self.change.origin)
-}
+    /// Returns the stamps of `local` at its source, if the change comes from a site of that source.
+    pub(super) fn common_source<'a>(&self, local: &'a Stamps) -> Option<&'a SourceStamps> {
+        let is_comparable = !self.is_from_site() && !has_bug("backup-ignores-terms");
+        local.source.as_deref().filter(|it| is_comparable && Some(it.bucket) == self.change.origin)
+    }
 
-/// Compares the change with an unversioned state. A replication target must choose the same winner
-/// as the sites of its source.
-fn compare(&self, local: &Stamps) -> Result<Ordering, CatalogError> {
-let received = self.change.stamps.data;
-let Some(source) = self.common_source(local) else { return Ok(self.aligned(received, local.data).cmp(&local.data)) };
-if received >= source.data || received.time <= source.data.time { return Ok(received.cmp(&source.data)); }
-// The sender is a failed home, or was restored to an earlier term. Its write is not backed up,
-// so it must stay pending.
-let reason = "the replica was written after a failover that the source has not caught up \
+    /// Compares the change with an unversioned state. A replication target must choose the same winner
+    /// as the sites of its source.
+    fn compare(&self, local: &Stamps) -> Result<Ordering, CatalogError> {
+        let received = self.change.stamps.data;
+        let Some(source) = self.common_source(local) else {
+            return Ok(self.aligned(received, local.data).cmp(&local.data));
+        };
+        if received >= source.data || received.time <= source.data.time {
+            return Ok(received.cmp(&source.data));
+        }
+        // The sender is a failed home, or was restored to an earlier term. Its write is not backed up,
+        // so it must stay pending.
+        let reason = "the replica was written after a failover that the source has not caught up \
                       with; if the source was restored, run 'quorate replication resync'";
-self.overrides.then_some(Ordering::Greater).ok_or_else(|| CatalogError::SlowDown { reason: reason.to_owned() })
-}
+        self.overrides
+            .then_some(Ordering::Greater)
+            .ok_or_else(|| CatalogError::SlowDown { reason: reason.to_owned() })
+    }
 
-/// Returns whether the change is an object for which the deletion `deleted` is void.
-fn revives(&self, deleted: &Stamps) -> bool {
-let deletion = self.common_source(deleted).map_or(deleted.data, |source| source.data);
-self.change.stamps.survived.is_some_and(|it| self.aligned(it, deletion) >= deletion)
-}
+    /// Returns whether the change is an object for which the deletion `deleted` is void.
+    fn revives(&self, deleted: &Stamps) -> bool {
+        let deletion = self.common_source(deleted).map_or(deleted.data, |source| source.data);
+        self.change.stamps.survived.is_some_and(|it| self.aligned(it, deletion) >= deletion)
+    }
 
     /// Merges the change with the deletion of an unversioned object, if there was one.
-pub(super) fn against_deletion(&self, deleted: Option<&Stamps>) -> Result<Decision, CatalogError> {
-let Some(deleted) = deleted else { return Ok(STORE) };
-Ok(match self.revives(deleted) || self.compare(deleted)?.is_gt() {
-true => Decision::Replace(deleted.data),
-false => Decision::Keep(self.lost_to(deleted)),
-}) }
+    pub(super) fn against_deletion(
+        &self,
+        deleted: Option<&Stamps>,
+    ) -> Result<Decision, CatalogError> {
+        let Some(deleted) = deleted else { return Ok(STORE) };
+        Ok(match self.revives(deleted) || self.compare(deleted)?.is_gt() {
+            true => Decision::Replace(deleted.data),
+            false => Decision::Keep(self.lost_to(deleted)),
+        })
+    }
 
     /// Merges the change with the local contents of the same version.
     pub(super) fn against_contents(
@@ -133,12 +151,18 @@ false => Decision::Keep(self.lost_to(deleted)),
         let stamps = object.stamps_at(local.written);
         if self.change.name == VersionName::FIRST {
             let order = self.compare(&stamps)?;
-let is_repair = self.overrides && !is_deletion && !stamps.is_replica;
-if order.is_gt() || is_repair || is_planted(Mutation::ReplicaIgnoresStamps) {
-return Ok(self.against_locks(object, &stamps)?.unwrap_or(Decision::Replace(stamps.data)));
-}
-if order.is_lt() || is_deletion { return Ok(Decision::Keep(self.lost_to(&stamps))); }
-} else if is_deletion { return Ok(self.against_locks(object, &stamps)?.unwrap_or(STORE)); }
+            let is_repair = self.overrides && !is_deletion && !stamps.is_replica;
+            if order.is_gt() || is_repair || is_planted(Mutation::ReplicaIgnoresStamps) {
+                return Ok(self
+                    .against_locks(object, &stamps)?
+                    .unwrap_or(Decision::Replace(stamps.data)));
+            }
+            if order.is_lt() || is_deletion {
+                return Ok(Decision::Keep(self.lost_to(&stamps)));
+            }
+        } else if is_deletion {
+            return Ok(self.against_locks(object, &stamps)?.unwrap_or(STORE));
+        }
         match self.change.object() {
             Some(source) if source.etag == object.etag && source.size == object.size => {
                 self.against_metadata(source, object, &stamps)
@@ -156,10 +180,15 @@ if order.is_lt() || is_deletion { return Ok(Decision::Keep(self.lost_to(&stamps)
         let is_deletion = self.change.state == SourceState::Deleted;
         Ok(match row.outbox().and_then(|outbox| outbox.deleted.as_deref()) {
             Some(deleted) if self.change.name == VersionName::FIRST => {
-                self.against_deletion(Some(deleted))? }
-Some(deleted) if self.revives(deleted) => STORE,
-// The tombstone keeps the greatest deletion, which a revived version must have survived.
-Some(deleted) if is_deletion && self.is_from_site() && self.change.stamps.data > deleted.data => STORE,
+                self.against_deletion(Some(deleted))?
+            }
+            Some(deleted) if self.revives(deleted) => STORE,
+            // The tombstone keeps the greatest deletion, which a revived version must have survived.
+            Some(deleted)
+                if is_deletion && self.is_from_site() && self.change.stamps.data > deleted.data =>
+            {
+                STORE
+            }
             Some(_) => Decision::Keep(ReplicaOutcome::Ignored),
             // A tombstone without a source only restates that the row is absent. Any other one is a
             // local deletion that no other cluster learns about.
@@ -182,44 +211,56 @@ Some(deleted) if is_deletion && self.is_from_site() && self.change.stamps.data >
         let floor = outbox.and_then(|outbox| outbox.null_floor);
         let deleted = outbox.and_then(|outbox| outbox.deleted.as_deref());
         null > Some(name)
-            || (floor >= Some(name) && !(floor == Some(name) && self.change.stamps.survived.is_some()) && !is_planted(Mutation::NullFloorIgnored))
+            || (floor >= Some(name)
+                && !(floor == Some(name) && self.change.stamps.survived.is_some())
+                && !is_planted(Mutation::NullFloorIgnored))
             || (name == VersionName::FIRST
                 && matches!(self.against_deletion(deleted), Ok(Decision::Keep(_)) | Err(_)))
     }
 
-/// Returns the decision for a change that would remove `object`, unless it may do so. A site has
-/// checked the locks that it knew, and its deletion is void if it missed one.
-fn against_locks(&self, object: &StoredObject, stamps: &Stamps) -> Result<Option<Decision>, CatalogError> {
-let (is_deletion, received) = (self.change.state == SourceState::Deleted, &self.change.stamps);
-if is_deletion && stamps.survived.is_some_and(|it| it >= self.aligned(received.data, it)) {
-return Ok(Some(Decision::Keep(ReplicaOutcome::Ignored)));
-}
-let mut missed = object.lock;
-if self.is_from_site() {
-let (seen, local) = (received.fields(), stamps.fields());
-missed.retention.take_if(|_| seen.retention.covers(&local.retention));
-missed.hold.take_if(|_| seen.hold.covers(&local.hold));
-}
-match missed.check_deletion(Bypass::Nothing, self.lock_time) {
-Err(_) if is_deletion && self.is_from_site() && !has_bug("locked-deletion-blocks") => {
-let stamps = Stamps { survived: Some(received.data), metadata: stamps.metadata.max(received.metadata).successor(),
-fields: Some(Box::new(stamps.fields())), ..stamps.clone() };
-Ok(Some(Decision::Amend(Box::new(StoredObject { stamps: Some(Box::new(stamps)), ..object.clone() }))))
-}
-result => result.map(|()| None),
-}
-}
+    /// Returns the decision for a change that would remove `object`, unless it may do so. A site has
+    /// checked the locks that it knew, and its deletion is void if it missed one.
+    fn against_locks(
+        &self,
+        object: &StoredObject,
+        stamps: &Stamps,
+    ) -> Result<Option<Decision>, CatalogError> {
+        let (is_deletion, received) =
+            (self.change.state == SourceState::Deleted, &self.change.stamps);
+        if is_deletion && stamps.survived.is_some_and(|it| it >= self.aligned(received.data, it)) {
+            return Ok(Some(Decision::Keep(ReplicaOutcome::Ignored)));
+        }
+        let mut missed = object.lock;
+        if self.is_from_site() {
+            let (seen, local) = (received.fields(), stamps.fields());
+            missed.retention.take_if(|_| seen.retention.covers(&local.retention));
+            missed.hold.take_if(|_| seen.hold.covers(&local.hold));
+        }
+        match missed.check_deletion(Bypass::Nothing, self.lock_time) {
+            Err(_) if is_deletion && self.is_from_site() && !has_bug("locked-deletion-blocks") => {
+                let stamps = Stamps {
+                    survived: Some(received.data),
+                    metadata: stamps.metadata.max(received.metadata).successor(),
+                    fields: Some(Box::new(stamps.fields())),
+                    ..stamps.clone()
+                };
+                Ok(Some(Decision::Amend(Box::new(StoredObject {
+                    stamps: Some(Box::new(stamps)),
+                    ..object.clone()
+                }))))
+            }
+            result => result.map(|()| None),
+        }
+    }
 
-/// Returns the subscribers of the change. `amended` is the result of a merge of metadata.
-pub(super) fn relay(&self, amended: Option<&StoredObject>) -> Relay {
-match amended.and_then(|object| object.stamps.as_deref()) {
-Some(merged) if merged.metadata != self.change.stamps.metadata => Relay::Echo,
-None if self.change.kind == EventKind::Existing => Relay::Backfill,
-_ => Relay::Onward,
-}
-}
-
-
+    /// Returns the subscribers of the change. `amended` is the result of a merge of metadata.
+    pub(super) fn relay(&self, amended: Option<&StoredObject>) -> Relay {
+        match amended.and_then(|object| object.stamps.as_deref()) {
+            Some(merged) if merged.metadata != self.change.stamps.metadata => Relay::Echo,
+            None if self.change.kind == EventKind::Existing => Relay::Backfill,
+            _ => Relay::Onward,
+        }
+    }
 
     /// Returns the contents of the replica if it replaces the state `replaced`, or `None`
     /// if its data is missing.
@@ -257,9 +298,19 @@ _ => Relay::Onward,
         match &self.change.state {
             SourceState::Object(_) if self.change.kind.is_creation() => self.change.kind,
             SourceState::Object(_) => EventKind::Put,
-            SourceState::Marker if self.is_from_site() && matches!(self.change.kind, EventKind::ExpireMarker) => EventKind::ExpireMarker,
-SourceState::Marker => EventKind::DeleteMarker,
-SourceState::Deleted if self.is_from_site() && (self.change.stamps.is_expiry || matches!(self.change.kind, EventKind::Expire)) => EventKind::Expire,
+            SourceState::Marker
+                if self.is_from_site() && matches!(self.change.kind, EventKind::ExpireMarker) =>
+            {
+                EventKind::ExpireMarker
+            }
+            SourceState::Marker => EventKind::DeleteMarker,
+            SourceState::Deleted
+                if self.is_from_site()
+                    && (self.change.stamps.is_expiry
+                        || matches!(self.change.kind, EventKind::Expire)) =>
+            {
+                EventKind::Expire
+            }
             SourceState::Deleted => EventKind::Delete,
         }
     }

@@ -19,95 +19,164 @@ use crate::records::ObjectSettings;
 use crate::rows::{LockVector, Stamps, StoredObject};
 
 /// Returns the value whose writer has seen the other one, or else `stronger` of the two.
-fn merge_lock<T: Copy>((ours, our_vector): (Option<T>, &LockVector), (theirs, their_vector): (Option<T>, &LockVector), stronger: fn(T, T) -> T) -> Option<T> {
-match (our_vector.covers(their_vector), their_vector.covers(our_vector)) {
-(true, false) => ours,
-(false, true) => theirs,
-_ => ours.into_iter().chain(theirs).reduce(stronger),
-}
+fn merge_lock<T: Copy>(
+    (ours, our_vector): (Option<T>, &LockVector),
+    (theirs, their_vector): (Option<T>, &LockVector),
+    stronger: fn(T, T) -> T,
+) -> Option<T> {
+    match (our_vector.covers(their_vector), their_vector.covers(our_vector)) {
+        (true, false) => ours,
+        (false, true) => theirs,
+        _ => ours.into_iter().chain(theirs).reduce(stronger),
+    }
 }
 
 fn stronger_retention(one: Retention, other: Retention) -> Retention {
-let mode = if one.mode == other.mode { one.mode } else { RetentionMode::Compliance };
-Retention { mode, until: one.until.max(other.until) }
+    let mode = if one.mode == other.mode { one.mode } else { RetentionMode::Compliance };
+    Retention { mode, until: one.until.max(other.until) }
 }
 
-fn stronger_hold(one: LegalHold, other: LegalHold) -> LegalHold { if one == LegalHold::On { one } else { other } }
+fn stronger_hold(one: LegalHold, other: LegalHold) -> LegalHold {
+    if one == LegalHold::On { one } else { other }
+}
 
 impl Incoming {
-/// Merges the metadata of `source` into `local`, which has the same data and the stamps `stamps`.
-pub(super) fn against_metadata(&self, source: &SourceObject, local: &StoredObject, stamps: &Stamps) -> Result<Decision, CatalogError> {
-let mut merged = local.clone();
-let new_stamps = match &self.sender {
-ReplicaSender::Site(_) => self.merge_from_site(source, &mut merged, stamps),
-ReplicaSender::Bucket(rights) => self.merge_from_bucket((source, rights), &mut merged, stamps)?,
-};
-Ok(match new_stamps.filter(|new| new != stamps || merged != *local) {
-Some(new) => Decision::Amend(Box::new(StoredObject { stamps: Some(Box::new(new)), ..merged })),
-None => Decision::Keep(ReplicaOutcome::Ignored),
-})
-}
+    /// Merges the metadata of `source` into `local`, which has the same data and the stamps `stamps`.
+    pub(super) fn against_metadata(
+        &self,
+        source: &SourceObject,
+        local: &StoredObject,
+        stamps: &Stamps,
+    ) -> Result<Decision, CatalogError> {
+        let mut merged = local.clone();
+        let new_stamps = match &self.sender {
+            ReplicaSender::Site(_) => self.merge_from_site(source, &mut merged, stamps),
+            ReplicaSender::Bucket(rights) => {
+                self.merge_from_bucket((source, rights), &mut merged, stamps)?
+            }
+        };
+        Ok(match new_stamps.filter(|new| new != stamps || merged != *local) {
+            Some(new) => {
+                Decision::Amend(Box::new(StoredObject { stamps: Some(Box::new(new)), ..merged }))
+            }
+            None => Decision::Keep(ReplicaOutcome::Ignored),
+        })
+    }
 
-/// Merges each field into `object`, and returns the new stamps unless the change is outdated.
-fn merge_from_site(&self, source: &SourceObject, object: &mut StoredObject, stamps: &Stamps) -> Option<Stamps> {
-let (received, is_backfill) = (&self.change.stamps, self.change.kind == EventKind::Existing);
-let settings = ObjectSettings { written: object.settings.written, ..source.settings.clone() };
-let (before, sent) = ((object.settings.clone(), object.lock), (settings.clone(), source.lock));
-let (mut ours, theirs) = (stamps.fields(), received.fields());
-if is_backfill && received.fields.is_none() && received.metadata < stamps.metadata { return None; }
-object.lock = self.merge_site_locks(source.lock, object.lock, stamps);
-if received.metadata == stamps.metadata && (ours == theirs || received.fields.is_none()) && is_backfill {
-// Equal stamps can hide a change that was made while the bucket was not replicated.
-object.settings = settings;
-return Some(stamps.clone());
-}
-if theirs.acl > ours.acl { object.settings = ObjectSettings { tags: before.0.tags.clone(), ..settings.clone() }; }
-if theirs.tags > ours.tags { object.settings.tags = settings.tags; }
-ours.merge(&theirs);
-let (merged, mut metadata) = ((object.settings.clone(), object.lock), stamps.metadata.max(received.metadata));
-// An older release may still have to send the lock change that explains a difference.
-let differs_from_sent = merged != sent && received.fields.is_some();
-if (metadata == stamps.metadata && merged != before) || (metadata == received.metadata && differs_from_sent) {
-metadata = metadata.successor();
-}
-let fields = (!metadata.is_zero()).then(|| Box::new(ours));
-Some(Stamps { metadata, fields, survived: stamps.survived.max(received.survived), ..stamps.clone() })
-}
+    /// Merges each field into `object`, and returns the new stamps unless the change is outdated.
+    fn merge_from_site(
+        &self,
+        source: &SourceObject,
+        object: &mut StoredObject,
+        stamps: &Stamps,
+    ) -> Option<Stamps> {
+        let (received, is_backfill) =
+            (&self.change.stamps, self.change.kind == EventKind::Existing);
+        let settings =
+            ObjectSettings { written: object.settings.written, ..source.settings.clone() };
+        let (before, sent) =
+            ((object.settings.clone(), object.lock), (settings.clone(), source.lock));
+        let (mut ours, theirs) = (stamps.fields(), received.fields());
+        if is_backfill && received.fields.is_none() && received.metadata < stamps.metadata {
+            return None;
+        }
+        object.lock = self.merge_site_locks(source.lock, object.lock, stamps);
+        if received.metadata == stamps.metadata
+            && (ours == theirs || received.fields.is_none())
+            && is_backfill
+        {
+            // Equal stamps can hide a change that was made while the bucket was not replicated.
+            object.settings = settings;
+            return Some(stamps.clone());
+        }
+        if theirs.acl > ours.acl {
+            object.settings = ObjectSettings { tags: before.0.tags.clone(), ..settings.clone() };
+        }
+        if theirs.tags > ours.tags {
+            object.settings.tags = settings.tags;
+        }
+        ours.merge(&theirs);
+        let (merged, mut metadata) =
+            ((object.settings.clone(), object.lock), stamps.metadata.max(received.metadata));
+        // An older release may still have to send the lock change that explains a difference.
+        let differs_from_sent = merged != sent && received.fields.is_some();
+        if (metadata == stamps.metadata && merged != before)
+            || (metadata == received.metadata && differs_from_sent)
+        {
+            metadata = metadata.successor();
+        }
+        let fields = (!metadata.is_zero()).then(|| Box::new(ours));
+        Some(Stamps {
+            metadata,
+            fields,
+            survived: stamps.survived.max(received.survived),
+            ..stamps.clone()
+        })
+    }
 
-fn merge_site_locks(&self, source: ObjectLock, local: ObjectLock, stamps: &Stamps) -> ObjectLock {
-let received = &self.change.stamps;
-let (ours, theirs, is_latest) = (stamps.fields(), received.fields(), received.metadata >= stamps.metadata);
-if has_bug("latest-lock-wins") { return if is_latest { source } else { local }; }
-let merged = ObjectLock {
-retention: merge_lock((local.retention, &ours.retention), (source.retention, &theirs.retention), stronger_retention),
-hold: merge_lock((local.hold, &ours.hold), (source.hold, &theirs.hold), stronger_hold),
-};
-// An older release sends no vectors, so only the kind of its change shows a deliberate release.
-match self.change.kind {
-_ if received.fields.is_some() || !is_latest => merged,
-EventKind::PutLegalHold => ObjectLock { hold: source.hold, ..merged },
-EventKind::PutRetention => local.retained(source.retention, Bypass::Governance, self.lock_time)
-.map_or(merged, |lock| ObjectLock { retention: lock.retention, ..merged }),
-_ => merged,
-}
-}
+    fn merge_site_locks(
+        &self,
+        source: ObjectLock,
+        local: ObjectLock,
+        stamps: &Stamps,
+    ) -> ObjectLock {
+        let received = &self.change.stamps;
+        let (ours, theirs, is_latest) =
+            (stamps.fields(), received.fields(), received.metadata >= stamps.metadata);
+        if has_bug("latest-lock-wins") {
+            return if is_latest { source } else { local };
+        }
+        let merged = ObjectLock {
+            retention: merge_lock(
+                (local.retention, &ours.retention),
+                (source.retention, &theirs.retention),
+                stronger_retention,
+            ),
+            hold: merge_lock((local.hold, &ours.hold), (source.hold, &theirs.hold), stronger_hold),
+        };
+        // An older release sends no vectors, so only the kind of its change shows a deliberate release.
+        match self.change.kind {
+            _ if received.fields.is_some() || !is_latest => merged,
+            EventKind::PutLegalHold => ObjectLock { hold: source.hold, ..merged },
+            EventKind::PutRetention => local
+                .retained(source.retention, Bypass::Governance, self.lock_time)
+                .map_or(merged, |lock| ObjectLock { retention: lock.retention, ..merged }),
+            _ => merged,
+        }
+    }
 
-/// Works like [`Incoming::merge_from_site`] for bucket replication, whose latest change wins.
-fn merge_from_bucket(&self, (source, rights): (&SourceObject, &ReplicaRights), object: &mut StoredObject, stamps: &Stamps) -> Result<Option<Stamps>, CatalogError> {
-let received = self.change.stamps.metadata;
-let order = match self.common_source(stamps) {
-Some(source) => received.cmp(&source.metadata),
-None => self.aligned(received, stamps.metadata).cmp(&stamps.metadata),
-};
-// Equal stamps can hide a change that was made while the bucket was not replicated.
-if order.is_lt() || (order.is_eq() && self.change.kind != EventKind::Existing) { return Ok(None); }
-if rights.may_tag { object.settings.tags = source.settings.tags.clone(); }
-object.lock = self.merged_lock(source.lock, object.lock)?;
-if order.is_eq() { return Ok(Some(stamps.clone())); }
-let new = self.stamps(stamps.latest());
-Ok(Some(Stamps { metadata: new.metadata.max(stamps.metadata.successor()), fields: None,
-survived: stamps.survived.max(new.survived), source: new.source.filter(|_| stamps.is_replica), ..stamps.clone() }))
-}
+    /// Works like [`Incoming::merge_from_site`] for bucket replication, whose latest change wins.
+    fn merge_from_bucket(
+        &self,
+        (source, rights): (&SourceObject, &ReplicaRights),
+        object: &mut StoredObject,
+        stamps: &Stamps,
+    ) -> Result<Option<Stamps>, CatalogError> {
+        let received = self.change.stamps.metadata;
+        let order = match self.common_source(stamps) {
+            Some(source) => received.cmp(&source.metadata),
+            None => self.aligned(received, stamps.metadata).cmp(&stamps.metadata),
+        };
+        // Equal stamps can hide a change that was made while the bucket was not replicated.
+        if order.is_lt() || (order.is_eq() && self.change.kind != EventKind::Existing) {
+            return Ok(None);
+        }
+        if rights.may_tag {
+            object.settings.tags = source.settings.tags.clone();
+        }
+        object.lock = self.merged_lock(source.lock, object.lock)?;
+        if order.is_eq() {
+            return Ok(Some(stamps.clone()));
+        }
+        let new = self.stamps(stamps.latest());
+        Ok(Some(Stamps {
+            metadata: new.metadata.max(stamps.metadata.successor()),
+            fields: None,
+            survived: stamps.survived.max(new.survived),
+            source: new.source.filter(|_| stamps.is_replica),
+            ..stamps.clone()
+        }))
+    }
 
     /// Merges the locks of bucket replication, which never weakens an active retention period.
     fn merged_lock(
@@ -122,5 +191,4 @@ survived: stamps.survived.max(new.survived), source: new.source.filter(|_| stamp
         };
         Ok(ObjectLock { hold: source.hold.or(local.hold), ..lock })
     }
-
 }

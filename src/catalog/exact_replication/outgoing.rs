@@ -111,7 +111,10 @@ impl Catalog {
             is_null: id == VersionId::Null,
             written: HybridTime::default(),
             stamps,
-            state: SourceState::Deleted, origin: bucket.settings.placement.as_ref().map(|_| bucket.created.0), null_term: None, is_relayed: request.change.summary.relayed_from().is_some(),
+            state: SourceState::Deleted,
+            origin: bucket.settings.placement.as_ref().map(|_| bucket.created.0),
+            null_term: None,
+            is_relayed: request.change.summary.relayed_from().is_some(),
         };
         let without_data = |change| OutgoingReplica { change, reader: None };
         if let Some(name) = request.version_row
@@ -142,13 +145,17 @@ impl Catalog {
         };
         let Some((name, contents)) = found.filter(is_selected) else {
             let may_delete = version.is_none() && (rules.is_none() || kind.is_deletion());
-            let deleted = record.as_ref().and_then(deleted_in).filter(|it| may_delete && !(it.is_expiry && rules.is_some()));
+            let deleted = record
+                .as_ref()
+                .and_then(deleted_in)
+                .filter(|it| may_delete && !(it.is_expiry && rules.is_some()));
             return Ok(deleted.map(|stamps| without_data(deletion(VersionName::FIRST, stamps))));
         };
         let VersionContents { object, written, inline, .. } = contents;
         let marker = ReplicaChange {
             written,
-            state: SourceState::Marker, null_term: record.as_ref().filter(|_| id == VersionId::Null).and_then(null_term_of),
+            state: SourceState::Marker,
+            null_term: record.as_ref().filter(|_| id == VersionId::Null).and_then(null_term_of),
             ..deletion(name, Stamps::default())
         };
         match object {

@@ -143,9 +143,13 @@ impl ReplicaReceiver<'_> {
         let overrides = change.kind == EventKind::Existing
             && matches!(self.sender, ReplicaSender::Bucket(_))
             && !is_replicated(bucket);
-        let to_sender = match self.sender { ReplicaSender::Site(name) => bucket.settings.subscriptions.find(Purpose::Site, name), ReplicaSender::Bucket(_) => None };
-Ok(Incoming {
-            change, to_sender: to_sender.map(|subscription| subscription.id),
+        let to_sender = match self.sender {
+            ReplicaSender::Site(name) => bucket.settings.subscriptions.find(Purpose::Site, name),
+            ReplicaSender::Bucket(_) => None,
+        };
+        Ok(Incoming {
+            change,
+            to_sender: to_sender.map(|subscription| subscription.id),
             sender: self.sender.clone(),
             term: term_of(bucket),
             lock_rule: bucket.lock,

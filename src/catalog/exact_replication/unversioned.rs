@@ -48,11 +48,16 @@ pub(super) fn merge_in_record(
         }
         None => {
             let outbox = current.and_then(OutboxRow::outbox);
-            incoming.against_deletion(outbox.and_then(|outbox| outbox.deleted.as_deref()))? } };
-if let Decision::Replace(replaced) = decision { incoming.check_saved(current, replaced)?; }
+            incoming.against_deletion(outbox.and_then(|outbox| outbox.deleted.as_deref()))?
+        }
+    };
+    if let Decision::Replace(replaced) = decision {
+        incoming.check_saved(current, replaced)?;
+    }
     let version_state = local.map(|(_, state)| state).filter(|_| incoming.change.is_versioned);
     let version = version_state.as_ref().map(VersionState::id);
-    let mut effect = ReplicaEffect { version, relay: incoming.relay(None), ..ReplicaEffect::default() };
+    let mut effect =
+        ReplicaEffect { version, relay: incoming.relay(None), ..ReplicaEffect::default() };
     let update = match (decision, current) {
         (Decision::Keep(outcome), _) => return Ok(Step::Skip(outcome)),
         (Decision::Amend(_), None) => return Err(CatalogError::Overtaken),
@@ -61,7 +66,8 @@ if let Decision::Replace(replaced) = decision { incoming.check_saved(current, re
             if version_state.is_none() {
                 object.data_write = Some(row.original_write());
             }
-            effect.changes_metadata = true; effect.relay = incoming.relay(Some(&object));
+            effect.changes_metadata = true;
+            effect.relay = incoming.relay(Some(&object));
             let written = version_state.map(|_| row.written());
             RecordUpdate { written, ..RecordUpdate::of_metadata(*object, inline) }
         }

@@ -62,12 +62,14 @@ impl ReplicaReceiver<'_> {
             return self.update_record(key, begun, step).await;
         }
         if incoming.is_superseded_null(record.as_ref()) {
-            return Box::pin(self.discard_null(incoming)).await.map(|()| incoming.lost_to_null(record.as_ref()));
+            return Box::pin(self.discard_null(incoming))
+                .await
+                .map(|()| incoming.lost_to_null(record.as_ref()));
         }
         check_null_replacement(incoming, record.as_ref())?;
         // The sender has the version, so the version cannot enter the object record anymore.
         let seen = record.clone();
-let step = move |row: Option<&VersionRow>| merge_in_row(&shared, seen.as_ref(), row);
+        let step = move |row: Option<&VersionRow>| merge_in_row(&shared, seen.as_ref(), row);
         let stored = self.update_row_of(incoming, (name, record.as_ref()), begun, step);
         let outcome = Box::pin(stored).await?;
         if outcome == ReplicaOutcome::NeedsData {
@@ -132,7 +134,7 @@ let step = move |row: Option<&VersionRow>| merge_in_row(&shared, seen.as_ref(), 
             catalog.read::<ObjectRow>(&row, replication, ReadDetail::RecordAndBytes).await?;
         if incoming.is_superseded_null(record.as_ref()) {
             // The next attempt discards the row, and finds out whether this is a conflict.
-return Err(CatalogError::Overtaken);
+            return Err(CatalogError::Overtaken);
         }
         check_null_replacement(incoming, record.as_ref())?;
         let contents = catalog.read_version_row(bucket, &version_row(bucket, key, name)).await?;
@@ -163,9 +165,13 @@ return Err(CatalogError::Overtaken);
         // A change of the metadata has its event in the version's row, unless it brought the data.
         let is_new = incoming.body.is_some() || !incoming.change.kind.is_metadata_change();
         // A duplicate that a site relayed is not relayed again, or it would circulate forever.
-let is_duplicate = incoming.change.is_relayed && stored != ReplicaOutcome::Applied && before.is_some_and(|before| before.name >= name);
-let effect = ReplicaEffect { kind: (is_new && !is_duplicate).then(|| incoming.event_kind()),
-null_term: incoming.change.null_term.filter(|_| incoming.is_from_site()), relay: incoming.relay(None),
+        let is_duplicate = incoming.change.is_relayed
+            && stored != ReplicaOutcome::Applied
+            && before.is_some_and(|before| before.name >= name);
+        let effect = ReplicaEffect {
+            kind: (is_new && !is_duplicate).then(|| incoming.event_kind()),
+            null_term: incoming.change.null_term.filter(|_| incoming.is_from_site()),
+            relay: incoming.relay(None),
             version: Some(incoming.change.id()),
             object: contents.object.clone(),
             ..ReplicaEffect::default()
@@ -252,13 +258,15 @@ fn check_null_replacement(
     let null = record.and_then(VersionState::of).and_then(|state| state.null());
     let replaces = incoming.change.is_null && null.is_some_and(|it| it != incoming.change.name);
     match replaces && incoming.lock_rule.is_some() && !incoming.is_from_site() {
-        true => Err(CatalogError::Locked), false => incoming.check_null_saved(record),
+        true => Err(CatalogError::Locked),
+        false => incoming.check_null_saved(record),
     }
 }
 
 /// Returns the update of a version's row. `record` is the key's object record.
 pub(super) fn merge_in_row(
-    incoming: &Incoming, record: Option<&ObjectRow>,
+    incoming: &Incoming,
+    record: Option<&ObjectRow>,
     row: Option<&VersionRow>,
 ) -> Result<Step<RowUpdate>, CatalogError> {
     let mut effect =
@@ -266,14 +274,17 @@ pub(super) fn merge_in_row(
     let stored = match incoming.against_row(row)? {
         Decision::Keep(outcome) => return Ok(Step::Skip(outcome)),
         Decision::Amend(object) => {
-            effect.changes_metadata = true; effect.relay = incoming.relay(Some(&object));
+            effect.changes_metadata = true;
+            effect.relay = incoming.relay(Some(&object));
             let local = row.and_then(|row| row.stored.clone()).ok_or(CatalogError::Overtaken)?;
             VersionContents { object: Some(*object), ..local }
         }
-        Decision::Replace(replaced) => match incoming.check_saved(record, replaced).map(|()| incoming.contents(replaced))? {
-            Some(contents) => contents,
-            None => return Ok(Step::Skip(ReplicaOutcome::NeedsData)),
-        },
+        Decision::Replace(replaced) => {
+            match incoming.check_saved(record, replaced).map(|()| incoming.contents(replaced))? {
+                Some(contents) => contents,
+                None => return Ok(Step::Skip(ReplicaOutcome::NeedsData)),
+            }
+        }
     };
     let update = VersionUpdate { source: source_after(row), stored: Some(stored) };
     Ok(Step::Write((update, effect)))

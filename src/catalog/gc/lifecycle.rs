@@ -191,7 +191,8 @@ impl GarbageCollector {
     fn bucket_with_rules(&self, bucket: BucketId) -> Option<Arc<BucketRecord>> {
         let bucket = self.catalog.registry.bucket_by_id(bucket)?;
         let has_rules = bucket.settings.lifecycle.iter().any(|rule| rule.enabled);
-        let is_writable = bucket.settings.site_access == SiteAccess::Writable && (bucket.settings.placement.is_none() || self.catalog.registry.unready().is_none());
+        let is_writable = bucket.settings.site_access == SiteAccess::Writable
+            && (bucket.settings.placement.is_none() || self.catalog.registry.unready().is_none());
         (bucket.level == Level::Strong && has_rules && is_writable).then_some(bucket)
     }
 
@@ -221,12 +222,14 @@ impl GarbageCollector {
             }
             let is_due = |version: &_| is_due_to_expire(&bucket, version, (now, day));
             let (due, retained): (Vec<_>, Vec<_>) = ranked.into_iter().partition(is_due);
-            if let Some((probe, _)) = due.first() && let Some(site) = Box::pin(self.unconfirmed_site(&bucket, probe)).await? {
-LIFECYCLE_ACTIONS.with_label_values(&["postponed"]).inc_by(due.len() as u64);
-log::warn!(bucket = %bucket.name, site, "postponed expirations because a site is not in sync");
-return Ok(());
-}
-self.expire_all(&bucket, &due).await;
+            if let Some((probe, _)) = due.first()
+                && let Some(site) = Box::pin(self.unconfirmed_site(&bucket, probe)).await?
+            {
+                LIFECYCLE_ACTIONS.with_label_values(&["postponed"]).inc_by(due.len() as u64);
+                log::warn!(bucket = %bucket.name, site, "postponed expirations because a site is not in sync");
+                return Ok(());
+            }
+            self.expire_all(&bucket, &due).await;
             self.transition_all(&bucket, &retained, (now, day)).await;
             let Some((key, version)) = page.next else { return Ok(()) };
             (request.after_key, request.after_version) = (key, version);

@@ -20,29 +20,39 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl GarbageCollector {
-/// Returns a site with a copy that does not confirm this site's term. A site accepts a change only
-/// in its own term, so the check consists of delivering the version `probe` once more.
-pub(super) async fn unconfirmed_site(&self, bucket: &BucketRecord, probe: &ListedVersion) -> Result<Option<String>, CatalogError> {
-let placement = bucket.settings.placement.as_deref().filter(|_| !has_bug("expiry-without-copies"));
-let Some(placement) = placement else { return Ok(None) };
-if let Some(site) = placement.failed.keys().next() { return Ok(Some(site.clone())); }
-let (key, clock) = (&probe.head.key, &*self.catalog.coordinator.context().clock);
-for site in bucket.settings.subscriptions.of(Purpose::Site) {
-if placement.filling.contains(&site.target) { continue; }
-let (deadline, mut is_queued) = (deadline_in(clock, TIMEOUT), false);
-loop {
-let outbox = self.catalog.read_object_row(bucket, key).await?.row.and_then(|row| row.outbox);
-let version = bucket.is_versioned().then_some(probe.id);
-match outbox.is_some_and(|outbox| outbox.is_pending(site.id, version)) {
-false if is_queued => break,
-false => self.catalog.queue_existing(bucket, key, site.id, &[version]).await?,
-true if clock.monotonic() >= deadline => return Ok(Some(site.target.clone())),
-true => {}
-}
-is_queued = true;
-clock.sleep(POLL_INTERVAL).await;
-}
-}
-Ok(None)
-}
+    /// Returns a site with a copy that does not confirm this site's term. A site accepts a change only
+    /// in its own term, so the check consists of delivering the version `probe` once more.
+    pub(super) async fn unconfirmed_site(
+        &self,
+        bucket: &BucketRecord,
+        probe: &ListedVersion,
+    ) -> Result<Option<String>, CatalogError> {
+        let placement =
+            bucket.settings.placement.as_deref().filter(|_| !has_bug("expiry-without-copies"));
+        let Some(placement) = placement else { return Ok(None) };
+        if let Some(site) = placement.failed.keys().next() {
+            return Ok(Some(site.clone()));
+        }
+        let (key, clock) = (&probe.head.key, &*self.catalog.coordinator.context().clock);
+        for site in bucket.settings.subscriptions.of(Purpose::Site) {
+            if placement.filling.contains(&site.target) {
+                continue;
+            }
+            let (deadline, mut is_queued) = (deadline_in(clock, TIMEOUT), false);
+            loop {
+                let outbox =
+                    self.catalog.read_object_row(bucket, key).await?.row.and_then(|row| row.outbox);
+                let version = bucket.is_versioned().then_some(probe.id);
+                match outbox.is_some_and(|outbox| outbox.is_pending(site.id, version)) {
+                    false if is_queued => break,
+                    false => self.catalog.queue_existing(bucket, key, site.id, &[version]).await?,
+                    true if clock.monotonic() >= deadline => return Ok(Some(site.target.clone())),
+                    true => {}
+                }
+                is_queued = true;
+                clock.sleep(POLL_INTERVAL).await;
+            }
+        }
+        Ok(None)
+    }
 }

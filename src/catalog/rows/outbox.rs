@@ -54,23 +54,30 @@ pub struct ChangeSummary {
     #[serde(rename = "h", default, skip_serializing_if = "Vec::is_empty")]
     pub headers: Vec<(String, String)>,
     /// The request that made the change. It is recorded only for notifications, and for a change
-/// that another site sent.
+    /// that another site sent.
     #[serde(rename = "r", default, skip_serializing_if = "Option::is_none")]
     pub requester: Option<Requester>,
 }
 
 impl ChangeSummary {
-/// Records that the change was received from `site`.
-pub(crate) fn set_relayed_from(&mut self, site: &str) {
-self.requester = Some(Requester { principal: format!("{SITE_PRINCIPAL}{site}"), ..Requester::default() });
-}
+    /// Records that the change was received from `site`.
+    pub(crate) fn set_relayed_from(&mut self, site: &str) {
+        self.requester = Some(Requester {
+            principal: format!("{SITE_PRINCIPAL}{site}"),
+            ..Requester::default()
+        });
+    }
 
-/// Returns the site from which the change was received, unless it was made here.
-#[doc(hidden)]
-#[must_use]
-pub fn relayed_from(&self) -> Option<&str> {
-self.requester.as_ref().filter(|it| it.request_id.is_empty())?.principal.strip_prefix(SITE_PRINCIPAL)
-}
+    /// Returns the site from which the change was received, unless it was made here.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn relayed_from(&self) -> Option<&str> {
+        self.requester
+            .as_ref()
+            .filter(|it| it.request_id.is_empty())?
+            .principal
+            .strip_prefix(SITE_PRINCIPAL)
+    }
 
     /// Returns a summary without object metadata.
     pub(crate) const fn bare(kind: EventKind, version: Option<VersionId>) -> Self {
@@ -139,8 +146,9 @@ pub(crate) struct Outbox {
     /// The newest `null` version that was deleted or replaced, if the bucket exchanges replicas.
     #[serde(rename = "n", default, skip_serializing_if = "Option::is_none")]
     pub(crate) null_floor: Option<VersionName>,
-/// The term in which the newest `null` version was written, if the bucket exchanges replicas.
-#[serde(rename = "m", default, skip_serializing_if = "Option::is_none")] pub(crate) null_term: Option<u64>,
+    /// The term in which the newest `null` version was written, if the bucket exchanges replicas.
+    #[serde(rename = "m", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) null_term: Option<u64>,
 }
 
 impl Outbox {

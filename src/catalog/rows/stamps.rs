@@ -41,12 +41,12 @@ impl ChangeStamp {
     }
 
     /// Returns the least stamp that exceeds this one.
-pub(crate) const fn successor(self) -> Self {
-let (salt, carry) = self.salt.overflowing_add(1);
-Self { time: HybridTime(self.time.0.saturating_add(carry as u64)), salt, ..self }
-}
+    pub(crate) const fn successor(self) -> Self {
+        let (salt, carry) = self.salt.overflowing_add(1);
+        Self { time: HybridTime(self.time.0.saturating_add(carry as u64)), salt, ..self }
+    }
 
-pub(crate) fn is_zero(&self) -> bool {
+    pub(crate) fn is_zero(&self) -> bool {
         *self == Self::default()
     }
 }
@@ -54,10 +54,13 @@ pub(crate) fn is_zero(&self) -> bool {
 /// The stamps that a replica has in the bucket from which bucket replication copied it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SourceStamps {
-/// The creation time of that bucket, which is the same at all of its sites.
-#[serde(rename = "b")] pub(crate) bucket: u64,
-#[serde(rename = "d")] pub(crate) data: ChangeStamp,
-#[serde(rename = "m")] pub(crate) metadata: ChangeStamp,
+    /// The creation time of that bucket, which is the same at all of its sites.
+    #[serde(rename = "b")]
+    pub(crate) bucket: u64,
+    #[serde(rename = "d")]
+    pub(crate) data: ChangeStamp,
+    #[serde(rename = "m")]
+    pub(crate) metadata: ChangeStamp,
 }
 
 /// The stamps of an object or of a deletion. Older releases drop the fields after `is_replica`, so
@@ -75,19 +78,25 @@ pub(crate) struct Stamps {
     /// Whether bucket replication stored the object.
     #[serde(rename = "r", default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_replica: bool,
-/// The stamps of the individual metadata fields. For a deletion, they are those that it saw.
-#[serde(rename = "f", default, skip_serializing_if = "Option::is_none")] pub(crate) fields: Option<Box<FieldStamps>>,
-/// The data stamp of the last state of an earlier term that this state or its predecessors
-/// replaced. A write of an earlier term with a greater stamp was not known to the writer.
-#[serde(rename = "b", default, skip_serializing_if = "Option::is_none")] pub(crate) base: Option<ChangeStamp>,
-/// The stamp of the greatest deletion that a concurrent lock has made void.
-#[serde(rename = "v", default, skip_serializing_if = "Option::is_none")] pub(crate) survived: Option<ChangeStamp>,
-/// The greatest sequencer of an event about the unversioned key, if the bucket sends events.
-#[serde(rename = "n", default, skip_serializing_if = "Option::is_none")] pub(crate) event: Option<u64>,
-/// The stamps at the source of a replica, if that bucket is placed at sites.
-#[serde(rename = "s", default, skip_serializing_if = "Option::is_none")] pub(crate) source: Option<Box<SourceStamps>>,
-/// Whether a lifecycle rule made the deletion.
-#[serde(rename = "x", default, skip_serializing_if = "std::ops::Not::not")] pub(crate) is_expiry: bool,
+    /// The stamps of the individual metadata fields. For a deletion, they are those that it saw.
+    #[serde(rename = "f", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) fields: Option<Box<FieldStamps>>,
+    /// The data stamp of the last state of an earlier term that this state or its predecessors
+    /// replaced. A write of an earlier term with a greater stamp was not known to the writer.
+    #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) base: Option<ChangeStamp>,
+    /// The stamp of the greatest deletion that a concurrent lock has made void.
+    #[serde(rename = "v", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) survived: Option<ChangeStamp>,
+    /// The greatest sequencer of an event about the unversioned key, if the bucket sends events.
+    #[serde(rename = "n", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) event: Option<u64>,
+    /// The stamps at the source of a replica, if that bucket is placed at sites.
+    #[serde(rename = "s", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) source: Option<Box<SourceStamps>>,
+    /// Whether a lifecycle rule made the deletion.
+    #[serde(rename = "x", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_expiry: bool,
 }
 
 impl Stamps {
@@ -97,17 +106,20 @@ impl Stamps {
     }
 
     /// Returns the stamps of the metadata fields, which an older release does not record.
-pub(crate) fn fields(&self) -> FieldStamps {
-self.fields.as_deref().cloned().unwrap_or_else(|| FieldStamps::all_changed_at(self.metadata))
-}
+    pub(crate) fn fields(&self) -> FieldStamps {
+        self.fields
+            .as_deref()
+            .cloned()
+            .unwrap_or_else(|| FieldStamps::all_changed_at(self.metadata))
+    }
 
-/// Returns whether this state wins against `loser` only by its term, without having replaced it.
-pub(crate) fn conflicts_with(&self, loser: ChangeStamp) -> bool {
-let is_replaced = self.base.is_some_and(|base| base.term == loser.term && base >= loser);
-self.data.term > loser.term && !is_replaced
-}
+    /// Returns whether this state wins against `loser` only by its term, without having replaced it.
+    pub(crate) fn conflicts_with(&self, loser: ChangeStamp) -> bool {
+        let is_replaced = self.base.is_some_and(|base| base.term == loser.term && base >= loser);
+        self.data.term > loser.term && !is_replaced
+    }
 
-/// Returns the greater of the two stamps.
+    /// Returns the greater of the two stamps.
     pub(crate) fn latest(&self) -> ChangeStamp {
         self.data.max(self.metadata)
     }

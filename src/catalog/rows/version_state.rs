@@ -90,17 +90,18 @@ impl VersionState {
     }
 
     /// Renames a new expiry marker so that it sorts directly above the version that it expires. A
-/// version that another cluster wrote in the meantime then stays current. The name remains
-/// random, because a client may have deleted an earlier marker for the same version.
-pub(crate) fn rank_directly_above(&mut self, expired: &ObjectRow) {
-let floor = expired.outbox.as_ref().and_then(|outbox| outbox.null_floor).filter(|_| self.is_null);
-let Some(below) = Self::of(expired).map(|state| state.name).max(floor) else { return };
-if let Some(offset) = self.name.salt.checked_rem(u64::MAX - below.salt) {
-self.name = VersionName { order: below.order, salt: below.salt + 1 + offset };
-}
-}
+    /// version that another cluster wrote in the meantime then stays current. The name remains
+    /// random, because a client may have deleted an earlier marker for the same version.
+    pub(crate) fn rank_directly_above(&mut self, expired: &ObjectRow) {
+        let floor =
+            expired.outbox.as_ref().and_then(|outbox| outbox.null_floor).filter(|_| self.is_null);
+        let Some(below) = Self::of(expired).map(|state| state.name).max(floor) else { return };
+        if let Some(offset) = self.name.salt.checked_rem(u64::MAX - below.salt) {
+            self.name = VersionName { order: below.order, salt: below.salt + 1 + offset };
+        }
+    }
 
-/// Returns the state after an older version becomes current because the newer versions were
+    /// Returns the state after an older version becomes current because the newer versions were
     /// deleted.
     pub(crate) fn reverted_to(self, name: VersionName, contents: &VersionContents) -> Self {
         Self {

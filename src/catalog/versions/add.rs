@@ -119,10 +119,12 @@ impl Catalog {
             probe::crash_point("version stored, object record not replaced");
         }
         let mut version_state = VersionState::after(current.as_ref(), pending, retained);
-if let Some(expired) = current.as_ref().filter(|_| self.is_expiring())
-&& (is_replicated(bucket) || expired.object.as_ref().is_some_and(StoredObject::is_replica)) {
-version_state.rank_directly_above(expired);
-}
+        if let Some(expired) = current.as_ref().filter(|_| self.is_expiring())
+            && (is_replicated(bucket)
+                || expired.object.as_ref().is_some_and(StoredObject::is_replica))
+        {
+            version_state.rank_directly_above(expired);
+        }
         pending.previous_order = version_state.name.order;
         let expected_write = current.map(|row| row.version.first_order());
         let update = Arc::clone(update);

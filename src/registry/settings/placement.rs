@@ -17,8 +17,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::UnixMillis;
+use quorate_base::env::mutation::has_bug;
 
 use super::{BucketSettings, ChangeSource, Purpose, SubscriptionRules};
 
@@ -157,8 +157,11 @@ impl BucketSettings {
         self.site_access = placement.map_or(SiteAccess::Writable, |it| it.access_of(local));
         let sites = placement.filter(|it| it.is_stored_at(local)).into_iter();
         // A copy that is being removed may have become the home on the other side of a partition.
-let is_skipped = |it: &Placement, site: &str| it.leaving.contains(site) && has_bug("leaving-copy-unsubscribed");
-let others = sites.flat_map(|it| it.sites().filter(move |site| *site != local && !is_skipped(it, site)));
+        let is_skipped = |it: &Placement, site: &str| {
+            it.leaving.contains(site) && has_bug("leaving-copy-unsubscribed")
+        };
+        let others = sites
+            .flat_map(|it| it.sites().filter(move |site| *site != local && !is_skipped(it, site)));
         let others: BTreeSet<String> = others.map(str::to_owned).collect();
         let wanted = others.into_iter().map(|site| (site, SubscriptionRules::Site));
         self.subscriptions.replace(Purpose::Site, wanted.collect());
@@ -206,14 +209,14 @@ let others = sites.flat_map(|it| it.sites().filter(move |site| *site != local &&
     }
 
     /// Returns whether the local site's copy is being removed. It is the only copy without a subscription.
-#[doc(hidden)]
-#[must_use]
-pub fn is_leaving(&self) -> bool {
-let mut leaving = self.placement.iter().flat_map(|it| &it.leaving);
-leaving.any(|site| self.subscriptions.find(Purpose::Site, site).is_none())
-}
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_leaving(&self) -> bool {
+        let mut leaving = self.placement.iter().flat_map(|it| &it.leaving);
+        leaving.any(|site| self.subscriptions.find(Purpose::Site, site).is_none())
+    }
 
-/// Returns whether other sites store the bucket too.
+    /// Returns whether other sites store the bucket too.
     #[must_use]
     pub fn has_site_copies(&self) -> bool {
         self.placement.as_deref().is_some_and(|it| !it.copies.is_empty())

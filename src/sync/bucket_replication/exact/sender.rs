@@ -48,7 +48,8 @@ pub async fn send_change(
     let length = replica.change.data_length();
     let is_eager = length <= EAGER_BYTES_MAX.min(peer.chunk_bytes)
         && !request.change.summary.kind.is_metadata_change()
-        && !replica.change.is_deletion() && request.change.summary.relayed_from().is_none();
+        && !replica.change.is_deletion()
+        && request.change.summary.relayed_from().is_none();
     let mut outcome = match is_eager {
         true => ReplicaOutcome::NeedsData,
         false => sender.apply(&replica, ticket, DataLocation::Withheld).await?,

@@ -165,14 +165,20 @@ impl PlainDelivery<'_> {
     async fn round(&self) -> Result<(), PlainError> {
         let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
         let mut version = change.summary.version;
-// The site that sent the change delivers the history, unless it has failed. Sequencers of
-// different sites are not comparable, so a second delivery could duplicate versions.
-if let Some((site, placement)) = change.summary.relayed_from().zip(bucket.settings.placement.as_ref())
-&& placement.is_stored_at(site) && !placement.failed.contains_key(site) {
-let later = self.catalog.has_later_change(bucket, key, subscription.id, change.sequencer);
-if later.boxed().await? { return Ok(()); }
-version = None;
-}
+        // The site that sent the change delivers the history, unless it has failed. Sequencers of
+        // different sites are not comparable, so a second delivery could duplicate versions.
+        if let Some((site, placement)) =
+            change.summary.relayed_from().zip(bucket.settings.placement.as_ref())
+            && placement.is_stored_at(site)
+            && !placement.failed.contains_key(site)
+        {
+            let later =
+                self.catalog.has_later_change(bucket, key, subscription.id, change.sequencer);
+            if later.boxed().await? {
+                return Ok(());
+            }
+            version = None;
+        }
         let current = self.open(None).await?;
         let is_current = |it: &ObjectReader| it.head.version == version;
         let Some(version) = version.filter(|_| !current.as_ref().is_some_and(is_current)) else {

@@ -11,9 +11,9 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
 
-use quorate_base::env::mutation::has_bug;
 use quorate_base::codec::Md5;
 use quorate_base::env::log;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_catalog::{
     BodyError, BodyMd5, BodySource, ByteStream, CatalogError, DeletionRequest, DeliveryRequest,
@@ -97,8 +97,8 @@ fn conflict_bucket(site: &str) -> String {
 
 /// Returns the start of the numbered names that a site uses if an account owns the usual name.
 fn fallback_prefix(site: &str) -> String {
-let name = conflict_bucket(site);
-format!("{}.", name.get(..56).unwrap_or(&name).trim_end_matches('-'))
+    let name = conflict_bucket(site);
+    format!("{}.", name.get(..56).unwrap_or(&name).trim_end_matches('-'))
 }
 
 /// Returns the key under which a write is saved.
@@ -119,14 +119,21 @@ fn parse_saved_key(saved: &str) -> Option<(&str, u64, ConflictKind, &str)> {
 
 /// A write that is about to be set aside.
 pub(super) struct LostWrite {
-/// The time of the write, in Unix milliseconds.
-pub(super) time: u64,
-/// A number that distinguishes the write from other writes of its key.
-pub(super) id: u64,
-pub(super) kind: ConflictKind, pub(super) data: Option<SavedData> }
+    /// The time of the write, in Unix milliseconds.
+    pub(super) time: u64,
+    /// A number that distinguishes the write from other writes of its key.
+    pub(super) id: u64,
+    pub(super) kind: ConflictKind,
+    pub(super) data: Option<SavedData>,
+}
 
 /// The plaintext and the headers of a [`LostWrite`].
-pub(super) struct SavedData { pub(super) bytes: ByteStream, pub(super) length: u64, pub(super) headers: Vec<(String, String)>, pub(super) is_encrypted: bool }
+pub(super) struct SavedData {
+    pub(super) bytes: ByteStream,
+    pub(super) length: u64,
+    pub(super) headers: Vec<(String, String)>,
+    pub(super) is_encrypted: bool,
+}
 
 /// The data of an object as the body of a new object. Reads verify the stored checksums.
 struct SavedBody {
@@ -154,20 +161,27 @@ impl BodySource for SavedBody {
 }
 
 impl Placements {
-/// Returns this site's conflict bucket, if it exists.
-fn conflict_bucket(&self) -> Option<Arc<BucketRecord>> {
-let site = self.sites.local()?;
-let (usual, prefix) = (conflict_bucket(&site), fallback_prefix(&site));
-let is_named = |name: &str| name == usual || name.starts_with(&prefix);
-let buckets = self.catalog.registry().buckets().into_iter();
-buckets.filter(|it| it.owner.0 == OPERATOR && is_named(it.name.as_str())).min_by_key(|it| it.created)
-}
+    /// Returns this site's conflict bucket, if it exists.
+    fn conflict_bucket(&self) -> Option<Arc<BucketRecord>> {
+        let site = self.sites.local()?;
+        let (usual, prefix) = (conflict_bucket(&site), fallback_prefix(&site));
+        let is_named = |name: &str| name == usual || name.starts_with(&prefix);
+        let buckets = self.catalog.registry().buckets().into_iter();
+        buckets
+            .filter(|it| it.owner.0 == OPERATOR && is_named(it.name.as_str()))
+            .min_by_key(|it| it.created)
+    }
 
     async fn create_conflict_bucket(&self) -> Result<Arc<BucketRecord>, PlacementError> {
         let site = self.local()?;
-let is_taken = |name: &str| self.catalog.registry().bucket(name).is_some_and(|it| it.owner.0 != OPERATOR);
-let (mut name, mut number) = (conflict_bucket(&site), 1);
-while is_taken(&name) && !has_bug("conflict-bucket-name-fixed") { number += 1; name = format!("{}{number}", fallback_prefix(&site)); }
+        let is_taken = |name: &str| {
+            self.catalog.registry().bucket(name).is_some_and(|it| it.owner.0 != OPERATOR)
+        };
+        let (mut name, mut number) = (conflict_bucket(&site), 1);
+        while is_taken(&name) && !has_bug("conflict-bucket-name-fixed") {
+            number += 1;
+            name = format!("{}{number}", fallback_prefix(&site));
+        }
         let invalid = |error: InvalidBucketName| PlacementError::Refused(error.to_string());
         let (owner, registry) = (OwnerId(OPERATOR.to_owned()), self.catalog.registry());
         let request = CreateBucket::new(name.parse().map_err(invalid)?, owner, Level::Strong);
@@ -193,26 +207,46 @@ while is_taken(&name) && !has_bug("conflict-bucket-name-fixed") { number += 1; n
             None if is_deletion => ConflictKind::Delete,
             None => ConflictKind::Unsaved,
         };
-        let later = self.catalog.has_later_change(bucket, key, request.subscription.id, change.sequencer);
-// A later write of this site has replaced the data, and is set aside in its turn.
-if kind == ConflictKind::Unsaved && Box::pin(later).await? { return Ok(()); }
-let data = reader.map(|reader| SavedData { bytes: reader.read(0..reader.head.size), length: reader.head.size, is_encrypted: reader.head.encryption.is_some(), headers: reader.head.headers });
-self.save_conflict(bucket, key, LostWrite { time: change.time.0, id: change.sequencer, kind, data }).await
-}
+        let later =
+            self.catalog.has_later_change(bucket, key, request.subscription.id, change.sequencer);
+        // A later write of this site has replaced the data, and is set aside in its turn.
+        if kind == ConflictKind::Unsaved && Box::pin(later).await? {
+            return Ok(());
+        }
+        let data = reader.map(|reader| SavedData {
+            bytes: reader.read(0..reader.head.size),
+            length: reader.head.size,
+            is_encrypted: reader.head.encryption.is_some(),
+            headers: reader.head.headers,
+        });
+        self.save_conflict(
+            bucket,
+            key,
+            LostWrite { time: change.time.0, id: change.sequencer, kind, data },
+        )
+        .await
+    }
 
-/// Stores a write in this site's conflict bucket. Saving a write twice stores the same object.
-pub(super) async fn save_conflict(&self, bucket: &BucketRecord, key: &Key, LostWrite { time, id, kind, data }: LostWrite) -> Result<(), PlacementError> {
-let store = match self.conflict_bucket() {
+    /// Stores a write in this site's conflict bucket. Saving a write twice stores the same object.
+    pub(super) async fn save_conflict(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        LostWrite { time, id, kind, data }: LostWrite,
+    ) -> Result<(), PlacementError> {
+        let store = match self.conflict_bucket() {
             Some(store) => store,
             None => self.create_conflict_bucket().await?,
         };
-        
+
         let saved = Key::new(saved_key(bucket.name.as_str(), (time, id), kind, key.as_str()));
         let saved = saved.map_err(|error| PlacementError::Refused(error.to_string()))?;
         let bytes = futures_util::stream::empty().boxed();
         let mut body = SavedBody { bytes, length: 0, md5: Md5::default() };
         let mut object = NewObject::default();
-        if let Some(data) = data { (body.bytes, body.length) = (data.bytes, data.length); if data.is_encrypted {
+        if let Some(data) = data {
+            (body.bytes, body.length) = (data.bytes, data.length);
+            if data.is_encrypted {
                 let encryption =
                     self.catalog.new_encryption(&store, &saved, &NewEncryption::Cluster);
                 object.encryption = Some(Box::new(Box::pin(encryption).await?));
@@ -244,8 +278,8 @@ let store = match self.conflict_bucket() {
         let encryption = reader.head.encryption.as_ref();
         let needs_customer_key = encryption.is_some_and(|it| it.kept_by == MasterKeyRef::Client);
         // A change that a backfill queued has no ETag, and stands for the current state.
-let etag = &change.summary.etag;
-if needs_customer_key || !(etag.is_empty() || reader.head.etag == *etag) {
+        let etag = &change.summary.etag;
+        if needs_customer_key || !(etag.is_empty() || reader.head.etag == *etag) {
             return Ok(None);
         }
         self.catalog.open_key(bucket, key, &mut reader.head.encryption, None).await?;

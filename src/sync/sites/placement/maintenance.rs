@@ -69,8 +69,10 @@ impl Placements {
     ) -> Result<bool, PlacementError> {
         for is_fenced in [false, true] {
             for subscription in bucket.settings.subscriptions.iter() {
-                let is_backfilling = subscription.purpose() == Purpose::Site && subscription.covers_since.0 != 0;
-if is_awaited(subscription.purpose(), &subscription.target) && (is_backfilling || !self.catalog.is_drained(bucket, subscription.id).await?)
+                let is_backfilling =
+                    subscription.purpose() == Purpose::Site && subscription.covers_since.0 != 0;
+                if is_awaited(subscription.purpose(), &subscription.target)
+                    && (is_backfilling || !self.catalog.is_drained(bucket, subscription.id).await?)
                 {
                     return Ok(false);
                 }

@@ -111,8 +111,6 @@ fn parse_subject(headers: &HeaderMap) -> Option<(&str, u64, u64, RequestToken)> 
     Some((name, created, fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
 }
 
-
-
 impl Placements {
     /// Returns the handle on the copy of `bucket` at `site`.
     pub(super) fn peer(&self, bucket: &BucketRecord, site: &str) -> Arc<ExactPeer> {
@@ -200,8 +198,14 @@ impl Placements {
             return Err(format!("site '{site}' has no copy of bucket '{name}'"));
         }
         // A former home must know that it was replaced before it sends its last writes.
-if token.kind.is_write() && term != placement.term { return Err(format!("the bucket is in term {} here, not in term {term}", placement.term)); }
-Ok((bucket, token)) }
+        if token.kind.is_write() && term != placement.term {
+            return Err(format!(
+                "the bucket is in term {} here, not in term {term}",
+                placement.term
+            ));
+        }
+        Ok((bucket, token))
+    }
 }
 
 #[async_trait]
@@ -215,7 +219,7 @@ impl Delivery for Placements {
         // Every conflict is saved, whichever site reports it. The placement in `request` may name
         // the wrong home, because this site can learn of its own failover during the delivery.
         // Saving a conflict twice writes the same object.
-        if sent == Sent::Conflict  {
+        if sent == Sent::Conflict {
             Box::pin(self.set_aside(request)).await.map_err(|error| {
                 DeliveryError::Retry(format!("cannot set a conflicting write aside: {error}"))
             })?;
@@ -227,8 +231,6 @@ impl Delivery for Placements {
 #[cfg(test)]
 mod tests {
     use super::is_private;
-
-
 
     #[test]
     fn only_tls_and_loopback_are_private() {

@@ -26,67 +26,92 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 /// The undelivered changes of one key at one site.
 #[derive(Default, Serialize, Deserialize)]
 struct KeyBacklog {
-/// The time of the oldest change that the target lacks.
-for_target: Option<UnixMillis>,
-/// The time of the oldest change that the querying site lacks.
-for_site: Option<UnixMillis>,
+    /// The time of the oldest change that the target lacks.
+    for_target: Option<UnixMillis>,
+    /// The time of the oldest change that the querying site lacks.
+    for_site: Option<UnixMillis>,
 }
 
-async fn key_backlog(sites: &Sites, site: &str, (name, key, target): (String, Key, String)) -> Result<KeyBacklog, CatalogError> {
-let bucket = sites.registry().bucket(&name).ok_or(CatalogError::NoSuchBucket)?;
-let mut backlog = KeyBacklog::default();
-for (purpose, name, oldest) in [(Purpose::Replication, &*target, &mut backlog.for_target), (Purpose::Site, site, &mut backlog.for_site)] {
-let Some(subscription) = bucket.settings.subscriptions.find(purpose, name) else { continue };
-let changes = sites.catalog().pending_changes(&bucket, &key, subscription.id).await?;
-*oldest = changes.map_or(Some(UnixMillis(0)), |changes| changes.first().map(|it| it.time));
-}
-Ok(backlog)
+async fn key_backlog(
+    sites: &Sites,
+    site: &str,
+    (name, key, target): (String, Key, String),
+) -> Result<KeyBacklog, CatalogError> {
+    let bucket = sites.registry().bucket(&name).ok_or(CatalogError::NoSuchBucket)?;
+    let mut backlog = KeyBacklog::default();
+    for (purpose, name, oldest) in [
+        (Purpose::Replication, &*target, &mut backlog.for_target),
+        (Purpose::Site, site, &mut backlog.for_site),
+    ] {
+        let Some(subscription) = bucket.settings.subscriptions.find(purpose, name) else {
+            continue;
+        };
+        let changes = sites.catalog().pending_changes(&bucket, &key, subscription.id).await?;
+        *oldest = changes.map_or(Some(UnixMillis(0)), |changes| changes.first().map(|it| it.time));
+    }
+    Ok(backlog)
 }
 
 impl Placements {
-/// Registers the route that [`Placements::await_sender`] calls at other sites.
-#[doc(hidden)]
-pub fn serve_relays(&self) {
-self.sites.add_route(ROUTE, |sites, site: String, query| async move { Ok(key_backlog(&sites, &site, query).await.ok()) });
-}
+    /// Registers the route that [`Placements::await_sender`] calls at other sites.
+    #[doc(hidden)]
+    pub fn serve_relays(&self) {
+        self.sites.add_route(ROUTE, |sites, site: String, query| async move {
+            Ok(key_backlog(&sites, &site, query).await.ok())
+        });
+    }
 
-/// Returns once this site may deliver a change to a replication target.
-///
-/// # Errors
-/// Returns [`DeliveryError::Retry`] if the site that sent the change must deliver it first.
-#[doc(hidden)]
-pub async fn await_sender(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
-let placement = request.bucket.settings.placement.as_deref();
-let sender = request.change.summary.relayed_from().filter(|it| placement.is_some_and(|placement| placement.is_stored_at(it)));
-let Some(sender) = sender.filter(|_| request.subscription.purpose() == Purpose::Replication) else { return Ok(()) };
-self.clock().sleep(HEAD_START.saturating_sub(self.age_of(request.change.time))).await;
-let deadline = deadline_in(self.clock(), WAIT_MAX);
-while !Box::pin(self.may_follow(sender, request)).await {
-if self.clock().monotonic() >= deadline {
-return Err(DeliveryError::Retry(format!("site '{sender}' has not confirmed that it delivered the change; check that site")));
-}
-self.clock().sleep(HEAD_START).await;
-}
-Ok(())
-}
+    /// Returns once this site may deliver a change to a replication target.
+    ///
+    /// # Errors
+    /// Returns [`DeliveryError::Retry`] if the site that sent the change must deliver it first.
+    #[doc(hidden)]
+    pub async fn await_sender(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
+        let placement = request.bucket.settings.placement.as_deref();
+        let sender = request
+            .change
+            .summary
+            .relayed_from()
+            .filter(|it| placement.is_some_and(|placement| placement.is_stored_at(it)));
+        let Some(sender) =
+            sender.filter(|_| request.subscription.purpose() == Purpose::Replication)
+        else {
+            return Ok(());
+        };
+        self.clock().sleep(HEAD_START.saturating_sub(self.age_of(request.change.time))).await;
+        let deadline = deadline_in(self.clock(), WAIT_MAX);
+        while !Box::pin(self.may_follow(sender, request)).await {
+            if self.clock().monotonic() >= deadline {
+                return Err(DeliveryError::Retry(format!(
+                    "site '{sender}' has not confirmed that it delivered the change; check that site"
+                )));
+            }
+            self.clock().sleep(HEAD_START).await;
+        }
+        Ok(())
+    }
 
-async fn may_follow(&self, sender: &str, request: DeliveryRequest<'_>) -> bool {
-let DeliveryRequest { bucket, subscription, key, change, .. } = request;
-let is_overdue = self.age_of(change.time) >= WAIT_MAX;
-if is_overdue && bucket.settings.is_home() { return true; }
-let query = (bucket.name.as_str(), key, &subscription.target);
-let backlog: KeyBacklog = match self.sites.call(sender, ROUTE, &query, WAIT_MAX).await {
-Ok(Some(backlog)) => backlog,
-// An older release does not have the route.
-Err(SiteError::Refused(_)) => return is_overdue,
-_ => return false,
-};
-// Two active copies could wait for each other, so their names decide which one goes first.
-let is_copy = bucket.settings.placement.as_ref().is_some_and(|it| it.home != sender);
-let goes_first = is_overdue && is_copy && self.sites.local().as_deref() < Some(sender);
-if goes_first || backlog.for_target.or(backlog.for_site).is_none() { return true; }
-// A key that is written continuously always has a pending change at the sender.
-let later = self.catalog.has_later_change(bucket, key, subscription.id, change.sequencer);
-backlog.for_target.is_none_or(|oldest| oldest > change.time) && later.await.unwrap_or(false)
-}
+    async fn may_follow(&self, sender: &str, request: DeliveryRequest<'_>) -> bool {
+        let DeliveryRequest { bucket, subscription, key, change, .. } = request;
+        let is_overdue = self.age_of(change.time) >= WAIT_MAX;
+        if is_overdue && bucket.settings.is_home() {
+            return true;
+        }
+        let query = (bucket.name.as_str(), key, &subscription.target);
+        let backlog: KeyBacklog = match self.sites.call(sender, ROUTE, &query, WAIT_MAX).await {
+            Ok(Some(backlog)) => backlog,
+            // An older release does not have the route.
+            Err(SiteError::Refused(_)) => return is_overdue,
+            _ => return false,
+        };
+        // Two active copies could wait for each other, so their names decide which one goes first.
+        let is_copy = bucket.settings.placement.as_ref().is_some_and(|it| it.home != sender);
+        let goes_first = is_overdue && is_copy && self.sites.local().as_deref() < Some(sender);
+        if goes_first || backlog.for_target.or(backlog.for_site).is_none() {
+            return true;
+        }
+        // A key that is written continuously always has a pending change at the sender.
+        let later = self.catalog.has_later_change(bucket, key, subscription.id, change.sequencer);
+        backlog.for_target.is_none_or(|oldest| oldest > change.time) && later.await.unwrap_or(false)
+    }
 }
