@@ -189,6 +189,7 @@ impl Run {
         self.deployment.eventually(SETTLE_TIMEOUT, async || site.create_key(&key).await).await?;
         let copy = site.cluster.cold_copy();
         site.start();
+        self.settle().await?;
         Box::pin(self.play_round(round, Incident::Restore, seed)).await?;
         self.ledger.borrow_mut().revoked_keys.push(key.clone());
         site.command(|node| async move { node.registry().delete_credential(&key).await }).await?;
