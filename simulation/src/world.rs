@@ -74,6 +74,8 @@ struct Machine {
 /// The machines, network, gossip and trace of one run. It must be used on the runtime of
 /// [`simulate`].
 pub struct World {
+    /// The second byte of all node IDs, which distinguishes the worlds of one run.
+    number: u8,
     seed: Seed,
     options: WorldOptions,
     time: WorldTime,
@@ -87,16 +89,22 @@ impl World {
     /// Creates a world without machines and starts its clock.
     #[must_use]
     pub fn new(seed: Seed, options: WorldOptions) -> Arc<Self> {
+        Self::numbered(0, seed, options)
+    }
+
+    /// Works like [`World::new`] for one of several worlds, whose node IDs differ.
+    #[must_use]
+    pub fn numbered(number: u8, seed: Seed, options: WorldOptions) -> Arc<Self> {
         let time = WorldTime::begin();
         let trace = Trace::new(time, options.text);
         let network =
             SimNetwork::new(time, seed.of("network"), options.network, Arc::clone(&trace));
         let gossip = GossipNetwork::new(Arc::clone(&network));
         let machines = Mutex::default();
-        Arc::new(Self { seed, options, time, trace, network, gossip, machines })
+        Arc::new(Self { number, seed, options, time, trace, network, gossip, machines })
     }
 
-    /// Returns the ID of machine `number`, counted from 1. IDs are the same in every world.
+    /// Returns the ID of machine `number`, counted from 1, in a world from [`World::new`].
     #[must_use]
     pub fn node_id(number: u8) -> NodeId {
         let mut bytes = [0; 16];
@@ -110,7 +118,12 @@ impl World {
     pub fn add_machines(&self, count: u8) -> Vec<NodeId> {
         let mut machines = self.machines.lock();
         let first = u8::try_from(machines.len()).unwrap_or(u8::MAX).saturating_add(1);
-        let added: Vec<NodeId> = (first..first.saturating_add(count)).map(Self::node_id).collect();
+        let id_of = |machine| {
+            let mut bytes = *Self::node_id(machine).as_bytes();
+            bytes[1] = self.number;
+            NodeId::from_bytes(bytes)
+        };
+        let added: Vec<NodeId> = (first..first.saturating_add(count)).map(id_of).collect();
         for (number, node) in (first..).zip(&added) {
             let address = SocketAddr::from((Ipv4Addr::new(10, 0, 0, number), PEER_PORT));
             self.network.place(*node, address);

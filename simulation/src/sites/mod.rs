@@ -160,8 +160,8 @@ impl Deployment {
         let internet = Internet::new(seed.of("internet"), time);
         let mut deployment = Self { internet, time, clock, clusters: Vec::new() };
         // All worlds are created before time passes, so that their wall clocks agree.
-        for &(name, cluster) in clusters.iter().rev() {
-            let world = World::new(seed.of(name), options);
+        for (number, &(name, cluster)) in (0..u8::MAX).zip(clusters).rev() {
+            let world = World::numbered(number, seed.of(name), options);
             let site = deployment.create_site(name, (&world, cluster), config.clone())?;
             deployment.clusters.insert(0, site);
         }

@@ -14,7 +14,7 @@ use quorate_network::client::s3::S3Request;
 use quorate_sync::sites::{ConflictAction, ConflictKind};
 
 use super::features::Feature;
-use super::ledger::WriteId;
+use super::ledger::{Action, WriteId};
 use super::model::{KeyModel, Version};
 use super::operator::placement_at;
 use super::{BUCKET, Run, SETTLE_TIMEOUT};
@@ -81,11 +81,21 @@ impl Run {
         if self.features.has(Feature::Events) {
             self.judge(self.check_events(&contents));
         }
+        self.deployment
+            .eventually(COMPARISON_TIMEOUT, async || self.check_verification().await)
+            .await?;
+        self.deployment.eventually(COMPARISON_TIMEOUT, async || self.audit_entries().await).await?;
         self.check_revoked_keys().await
     }
 
     fn keys(&self) -> BTreeSet<String> {
-        self.ledger.borrow().writes.iter().map(|write| write.key.clone()).collect()
+        self.ledger
+            .borrow()
+            .writes
+            .iter()
+            .filter(|it| !it.is_entry())
+            .map(|write| write.key.clone())
+            .collect()
     }
 
     async fn agreed_contents(&self) -> anyhow::Result<Contents> {
@@ -165,7 +175,7 @@ impl Run {
     }
 
     /// Returns whether the destroyed site may have sent a change of `key` only to the targets.
-    fn has_lost_write(&self, key: &str) -> bool {
+    pub(super) fn has_lost_write(&self, key: &str) -> bool {
         let ledger = self.ledger.borrow();
         let isolated = ledger.isolations.last().map(|it| it.time.start).unwrap_or_default();
         let at_risk = isolated.saturating_sub(Duration::from_secs(u64::from(self.plan.nodes) * 2));
@@ -186,11 +196,8 @@ impl Run {
                 versions.filter(|it| it.data.is_some()).map(|it| (it.data, it.tag)).collect()
             };
             let (ours, theirs) = (objects(contents), objects(backup));
-            let is_undone = self
-                .ledger
-                .borrow()
-                .of(key)
-                .any(|it| it.action == super::ledger::Action::DeleteVersion);
+            let is_undone =
+                self.ledger.borrow().of(key).any(|it| it.action == Action::DeleteVersion);
             let is_complete = match retains {
                 true => {
                     (is_plain && is_undone)
@@ -226,7 +233,7 @@ impl Run {
         for put in ledger
             .writes
             .iter()
-            .filter(|it| it.is_put() && it.is_acknowledged() && it.etag.is_some())
+            .filter(|it| it.is_put() && it.is_acknowledged() && it.etag.is_some() && !it.is_entry())
         {
             let is_announced =
                 events.get(&put.key).is_some_and(|all| all.iter().any(|it| it.1 == put.etag));

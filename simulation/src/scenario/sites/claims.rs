@@ -4,13 +4,54 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
+use quorate_network::client::HttpResponse;
 use quorate_sync::sites::{BucketPlacement, CopyState, FailoverReport};
 
+use super::ledger::Action;
 use super::operator::placement_at;
 use super::{BUCKET, Run, SECOND_BUCKET};
 use crate::sites::Site;
 
 impl Run {
+    /// Checks the data, the freshness and the replication status of a GET that started at `started`.
+    pub(super) fn check_read(
+        &self,
+        site: &Site,
+        (key, started): (&str, Duration),
+        response: &HttpResponse,
+    ) -> anyhow::Result<()> {
+        let ledger = self.ledger.borrow();
+        let put = &ledger.writes[ledger.identify(key, &response.body)?];
+        let server = response.header("x-quorate-served-by").unwrap_or(site.name.to_owned());
+        let newer = ledger.of(key).find(|it| {
+            it.replaces() && it.site == server && it.time.end < started && it.supersedes(put)
+        });
+        // The deletion of a version makes an older one current again.
+        let is_reverted = ledger.of(key).any(|it| it.action == Action::DeleteVersion);
+        ensure!(newer.is_none() || is_reverted, "I2: {server} returned {put:?} after {newer:?}");
+        let is_completed =
+            response.header("x-amz-replication-status").as_deref() == Some("COMPLETED");
+        let is_unsent = ledger.backup_down_since.is_some_and(|since| since < put.time.start);
+        ensure!(!(is_completed && is_unsent), "I14: {server} reports COMPLETED for {put:?}");
+        Ok(())
+    }
+
+    /// Checks that `quorate site verify` finds no difference between sites that are in sync.
+    pub(super) async fn check_verification(&self) -> anyhow::Result<()> {
+        let home = self.home()?;
+        if placement_at(&home, BUCKET)?.copies.is_empty() {
+            return Ok(());
+        }
+        let report = home
+            .command(|node| async move { node.placements().verify(BUCKET, <_>::default()).await })
+            .await?;
+        ensure!(
+            report.finished && report.copies.iter().all(|it| it.differing_keys == 0),
+            "I14: in sync, but {report:?}"
+        );
+        Ok(())
+    }
+
     /// Checks the lag that `site` reports, until the round ends.
     pub(super) async fn watch_lag(&self, site: &Site) {
         while self.is_writing.get() {

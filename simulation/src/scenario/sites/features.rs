@@ -22,6 +22,8 @@ pub(super) enum Feature {
     Appends,
     Backup,
     Encryption,
+    /// The bucket also has key-value entries.
+    Entries,
     Events,
     Import,
     Lifecycle,
@@ -30,6 +32,8 @@ pub(super) enum Feature {
     Packing,
     /// The backup is unversioned although its source is versioned, so it receives plain requests.
     PlainBackup,
+    /// The entries are registers instead of a counter and a set.
+    Registers,
     Tags,
     /// A tenant owns the usual names of the conflict buckets.
     TakenNames,
@@ -56,6 +60,8 @@ impl Features {
             (Feature::Appends, versioning == Never),
             (Feature::Backup, versioning != Suspended),
             (Feature::Encryption, true),
+            (Feature::Entries, true),
+            (Feature::Registers, true),
             (Feature::Events, true),
             (Feature::Import, true),
             (Feature::Lifecycle, true),
@@ -68,7 +74,12 @@ impl Features {
         ];
         let possible =
             candidates.into_iter().filter_map(|(it, is_possible)| is_possible.then_some(it));
-        let enabled = possible.filter(|it| seed.of(&format!("{it:?}")).happens(500)).collect();
+        let mut enabled: BTreeSet<_> =
+            possible.filter(|it| seed.of(&format!("{it:?}")).happens(500)).collect();
+        // A plain backup leaves entries out, and would therefore never have caught up.
+        if enabled.contains(&Feature::PlainBackup) {
+            enabled.remove(&Feature::Entries);
+        }
         Self { sites, versioning, enabled }
     }
 

@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
+/// The prefix of the keys that belong to the key-value API.
+pub(super) const ENTRY_PREFIX: &str = "kv/";
+
 /// The position of a write in the ledger.
 pub(super) type WriteId = usize;
 
@@ -27,6 +30,8 @@ pub(super) enum Action {
     Retain,
     Hold,
     Release,
+    /// Adds the ID of the write to a set, or 1 to a counter.
+    Add,
 }
 
 /// The result that a client saw.
@@ -57,6 +62,10 @@ pub(super) struct Write {
 }
 
 impl Write {
+    pub(super) fn is_entry(&self) -> bool {
+        self.key.starts_with(ENTRY_PREFIX)
+    }
+
     pub(super) const fn is_put(&self) -> bool {
         matches!(self.action, Action::Put(_))
     }
@@ -101,6 +110,8 @@ pub(super) struct Ledger {
     pub(super) saved: BTreeSet<WriteId>,
     /// The access keys whose deletion was acknowledged.
     pub(super) revoked_keys: Vec<String>,
+    /// The start of the current outage of the backup cluster.
+    pub(super) backup_down_since: Option<Duration>,
     /// The site that was destroyed.
     pub(super) lost_site: Option<&'static str>,
 }

@@ -7,6 +7,7 @@
 
 mod audit;
 mod claims;
+mod entries;
 mod features;
 mod ledger;
 mod model;

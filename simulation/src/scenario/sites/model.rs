@@ -8,7 +8,7 @@ use super::features::{DAY, EXPIRY_DAYS, Features};
 use super::ledger::{Action, Ledger, Write, WriteId};
 
 /// A version or a delete marker, as a cluster stores it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Version {
     pub(super) id: String,
     /// The PUT whose data the version ends with, or `None` for a delete marker.
@@ -58,7 +58,7 @@ impl KeyModel<'_> {
     }
 
     /// Checks a key of which each write replaces the previous one.
-    fn check_single_object(&self) -> anyhow::Result<()> {
+    pub(super) fn check_single_object(&self) -> anyhow::Result<()> {
         let current = self.versions.first().and_then(|version| version.data);
         let replacements = || self.writes().filter(|it| it.replaces());
         for put in self.writes().filter(|it| it.is_put()) {

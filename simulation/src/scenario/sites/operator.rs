@@ -129,6 +129,9 @@ impl Run {
         internet.lose_responses(pick(seed.of("losses"), &[0, 0, 30]));
         for target in ["backup", WEBHOOK].into_iter().filter(|it| seed.of(it).happens(400)) {
             self.note(&format!("{target} is down"));
+            if target != WEBHOOK {
+                self.ledger.borrow_mut().backup_down_since = Some(self.now());
+            }
             self.sites().iter().for_each(|site| internet.cut(site.name, target));
         }
     }
@@ -160,6 +163,7 @@ impl Run {
     pub(super) fn reconnect(&self) {
         self.note("the network is healed");
         self.deployment.internet.heal();
+        self.ledger.borrow_mut().backup_down_since = None;
         for isolation in &mut self.ledger.borrow_mut().isolations {
             isolation.time.end = isolation.time.end.min(self.now());
         }

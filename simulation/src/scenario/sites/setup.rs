@@ -52,7 +52,7 @@ impl Run {
         self.deployment.join(self.features.sites).await?;
         let sites = self.sites();
         let home = &sites[0];
-        create_bucket(home, BUCKET).await?;
+        self.create_main_bucket(home).await?;
         create_bucket(&sites[sites.len() - 1], SECOND_BUCKET).await?;
         if self.features.has(Feature::Import) {
             self.import(home).await.context("cannot import")?;
@@ -68,6 +68,14 @@ impl Run {
             create_bucket(home, &format!("quorate-conflicts-{}", site.name)).await?;
         }
         Ok(())
+    }
+
+    async fn create_main_bucket(&self, site: &Site) -> anyhow::Result<()> {
+        let mode = if self.features.has(Feature::Registers) { "strong" } else { "siblings" };
+        site.client(0)
+            .s3_ok(BUCKET, S3Request::bucket(Method::PUT).header("x-quorate-kv", mode))
+            .await
+            .map(drop)
     }
 
     async fn set_versioning(&self, site: &Site) -> anyhow::Result<()> {
@@ -116,7 +124,7 @@ impl Run {
     }
 
     async fn add_backup(&self, home: &Site) -> anyhow::Result<()> {
-        create_bucket(self.backup(), BUCKET).await?;
+        self.create_main_bucket(self.backup()).await?;
         if !self.features.has(Feature::PlainBackup) {
             self.set_versioning(self.backup()).await?;
         }

@@ -32,10 +32,14 @@ impl Run {
             if !self.is_writing.get() {
                 return;
             }
+            if self.features.has(Feature::Entries) && seed.of("entry").happens(400) {
+                let (action, key) = self.draw_entry_write(seed);
+                self.write(site, seed, action, (key, None)).await;
+            }
             let prefix = pick(seed.of("prefix"), &["", EXPIRING]);
             let key = format!("{prefix}key{}", seed.of("key").between(0, self.plan.keys.into()));
             match self.draw_action(seed) {
-                None => self.read(site.client(seed.0), &key).await,
+                None => self.read(site, seed, &key).await,
                 Some(action @ (Action::Put(_) | Action::Delete)) => {
                     self.write(site, seed, action, (key, None)).await
                 }
@@ -67,16 +71,23 @@ impl Run {
         let is_shared = |write: &&Write| {
             !self.sites().iter().any(|it| ledger.is_hidden_from(write, it.name, now))
         };
-        let puts = ledger.writes.iter().rev().filter(|it| it.is_put() && it.is_acknowledged());
+        let puts = ledger
+            .writes
+            .iter()
+            .rev()
+            .filter(|it| it.is_put() && it.is_acknowledged() && !it.is_entry());
         let recent: Vec<&Write> = puts.filter(is_shared).take(CONTESTED_VERSIONS).collect();
         let put = (!recent.is_empty()).then(|| pick(seed.of("version"), &recent))?;
         Some((put.key.clone(), put.version.clone()))
     }
 
-    async fn read(&self, client: Client, key: &str) {
-        if let Ok(response) = client.s3_ok(BUCKET, S3Request::new(Method::GET, key)).await {
+    async fn read(&self, site: &Site, seed: Seed, key: &str) {
+        let started = self.now();
+        if let Ok(response) =
+            site.client(seed.0).s3_ok(BUCKET, S3Request::new(Method::GET, key)).await
+        {
             self.count("reads");
-            self.judge(self.ledger.borrow().identify(key, &response.body).map(drop));
+            self.judge(self.check_read(site, (key, started), &response));
         }
     }
 
@@ -158,6 +169,9 @@ impl Run {
         let set = |name, xml: String| request(Method::PUT).query(name, "").bytes(xml);
         let hold =
             |status| set("legal-hold", format!("<LegalHold><Status>{status}</Status></LegalHold>"));
+        if write.is_entry() {
+            return super::entries::send(client, write).await;
+        }
         let request = match write.action {
             Action::Put(lines) => {
                 return self.put(client, seed, &write.key, data_of(write.id, lines)).await;
@@ -170,6 +184,7 @@ impl Run {
             Action::Retain => set("retention", RETENTION.to_owned()),
             Action::Hold => hold("ON"),
             Action::Release => hold("OFF"),
+            Action::Add => anyhow::bail!("an object is not a counter or a set"),
         };
         client.s3(BUCKET, request).await
     }
