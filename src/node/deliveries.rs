@@ -26,8 +26,7 @@ impl Delivery for Deliveries {
         let unsupported = || format!("this node cannot deliver {} changes", purpose.name());
         let delivery =
             self.by_purpose.get(&purpose).ok_or_else(|| DeliveryError::Retry(unsupported()))?;
-        self.placements.await_sender(request).await?;
-        delivery.deliver(request).await
+        self.placements.deliver_after_sender(&**delivery, request).await
     }
 
     fn backlog_limit(&self, target: &str) -> Option<BacklogLimit> {

@@ -11,9 +11,6 @@ use super::settings::{
 };
 use super::{BucketRecord, Registry, RegistryError, Versioning};
 
-/// The start of a rule whose bucket epoch is not fenced yet. No object counts as replicated by it.
-const NOT_YET: UnixMillis = UnixMillis(u64::MAX);
-
 impl Registry {
     /// Replaces the replication rules of a bucket with `rules`, which are grouped by target name.
     /// The backfill of a target starts again if its rules now select more objects.
@@ -40,7 +37,7 @@ impl Registry {
             .await?;
         let mut stored =
             changed.settings.subscriptions.iter().flat_map(Subscription::replication_rules);
-        if !stored.any(|rule| rule.since == NOT_YET) {
+        if !stored.any(|rule| rule.since == ReplicationRule::NOT_YET) {
             return Ok(Arc::clone(&changed));
         }
         // Every write that followed the earlier rules is older than the end of the fence.
@@ -87,7 +84,7 @@ fn date_rules(settings: &mut BucketSettings, fenced: &BucketSettings, since: Uni
     for known in fenced.subscriptions.of(Purpose::Replication) {
         let current = settings.subscriptions.get_mut(known.id).map(|it| &mut it.rules);
         let Some(SubscriptionRules::Replication(rules)) = current else { continue };
-        for rule in rules.iter_mut().filter(|rule| rule.since == NOT_YET) {
+        for rule in rules.iter_mut().filter(|rule| rule.since == ReplicationRule::NOT_YET) {
             if known.replication_rules().iter().any(|it| it.covers(rule)) {
                 rule.since = since;
             }
@@ -100,7 +97,7 @@ fn replace_rules(
     wanted: &BTreeMap<String, Vec<ReplicationRule>>,
     now: UnixMillis,
 ) {
-    let start = if has_bug("rule-dated-before-fence") { now } else { NOT_YET };
+    let start = if has_bug("rule-dated-before-fence") { now } else { ReplicationRule::NOT_YET };
     let (mut subscriptions, mut widened) = (Vec::new(), Vec::new());
     for (target, rules) in wanted {
         let existing = settings.subscriptions.find(Purpose::Replication, target);

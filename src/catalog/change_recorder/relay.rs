@@ -18,6 +18,8 @@ pub(crate) enum Relay {
     Onward,
     /// Only the replication targets, because the change fills or repairs this site's copy.
     Backfill,
+    /// Only the other sites, because no client of this bucket may have made the change.
+    Sites,
     /// The sender too, because the merged state differs from the state that it sent.
     Echo,
     /// The notification targets too, because their latest event describes the replaced state.
@@ -110,10 +112,12 @@ fn is_replicated_at_origin(
     let rules = subscription.replication_rules();
     let covers = |rule: &ReplicationRule, object: &StoredObject| {
         rule.matches(change.key, change.tags)
-            && (rule.backfills() || object.settings.written >= Some(rule.since))
+            && (rule.backfills()
+                || rule.since == ReplicationRule::NOT_YET
+                || object.settings.written >= Some(rule.since))
     };
     match (draft.kind, draft.after) {
-        _ if has_bug("backup-not-inherited") => false,
+        _ if has_bug("backup-not-inherited") || draft.relay == Relay::Sites => false,
         (EventKind::Expire | EventKind::ExpireMarker, _) => false,
         // A backfill does not tell whether a lifecycle rule created the marker.
         (EventKind::DeleteMarker, _) => draft.relay != Relay::Backfill,

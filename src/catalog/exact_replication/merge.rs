@@ -237,7 +237,13 @@ impl Incoming {
             missed.hold.take_if(|_| seen.hold.covers(&local.hold));
         }
         match missed.check_deletion(Bypass::Nothing, self.lock_time) {
-            Err(_) if is_deletion && self.is_from_site() && !has_bug("locked-deletion-blocks") => {
+            // An older release sends no origin, and would not restore the version.
+            Err(_)
+                if is_deletion
+                    && self.is_from_site()
+                    && self.change.origin.is_some()
+                    && !has_bug("locked-deletion-blocks") =>
+            {
                 let stamps = Stamps {
                     survived: Some(received.data),
                     metadata: stamps.metadata.max(received.metadata).successor(),
@@ -257,8 +263,23 @@ impl Incoming {
     pub(super) fn relay(&self, amended: Option<&StoredObject>) -> Relay {
         match amended.and_then(|object| object.stamps.as_deref()) {
             Some(merged) if merged.metadata != self.change.stamps.metadata => Relay::Echo,
+            // An older release passes an expiry on as an ordinary deletion.
+            None if self.change.state == SourceState::Deleted
+                && (self.change.stamps.is_replica || self.change.origin.is_none()) =>
+            {
+                Relay::Sites
+            }
             None if self.change.kind == EventKind::Existing => Relay::Backfill,
             _ => Relay::Onward,
+        }
+    }
+
+    /// Returns the subscribers of a version that is being linked, if it has any. A duplicate may follow
+    /// an interrupted attempt, but it must not circulate between the sites forever.
+    pub(super) fn relay_of_link(&self, is_duplicate: bool) -> Option<Relay> {
+        match is_duplicate && self.change.is_relayed {
+            true => self.is_from_site().then_some(Relay::Backfill),
+            false => Some(self.relay(None)),
         }
     }
 

@@ -98,10 +98,9 @@ impl Incoming {
         ours.merge(&theirs);
         let (merged, mut metadata) =
             ((object.settings.clone(), object.lock), stamps.metadata.max(received.metadata));
-        // An older release may still have to send the lock change that explains a difference.
-        let differs_from_sent = merged != sent && received.fields.is_some();
+
         if (metadata == stamps.metadata && merged != before)
-            || (metadata == received.metadata && differs_from_sent)
+            || (metadata == received.metadata && merged != sent)
         {
             metadata = metadata.successor();
         }
@@ -185,7 +184,13 @@ impl Incoming {
         local: ObjectLock,
     ) -> Result<ObjectLock, CatalogError> {
         let retention = source.retention.or(local.retention);
-        let lock = match local.retained(retention, Bypass::Nothing, self.lock_time) {
+        // The sites of the source merge a governance and a compliance retention into the stronger one.
+        let is_merged = self.change.origin.is_some()
+            && retention
+                .zip(local.retention)
+                .is_some_and(|(new, old)| stronger_retention(new, old) == new);
+        let bypass = if is_merged { Bypass::Governance } else { Bypass::Nothing };
+        let lock = match local.retained(retention, bypass, self.lock_time) {
             Err(error) if self.change.kind == EventKind::PutRetention => return Err(error),
             result => result.unwrap_or(local),
         };

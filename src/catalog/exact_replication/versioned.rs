@@ -164,14 +164,13 @@ impl ReplicaReceiver<'_> {
         };
         // A change of the metadata has its event in the version's row, unless it brought the data.
         let is_new = incoming.body.is_some() || !incoming.change.kind.is_metadata_change();
-        // A duplicate that a site relayed is not relayed again, or it would circulate forever.
-        let is_duplicate = incoming.change.is_relayed
-            && stored != ReplicaOutcome::Applied
-            && before.is_some_and(|before| before.name >= name);
+        let is_duplicate =
+            stored != ReplicaOutcome::Applied && before.is_some_and(|before| before.name >= name);
+        let relay = incoming.relay_of_link(is_duplicate).filter(|_| is_new);
         let effect = ReplicaEffect {
-            kind: (is_new && !is_duplicate).then(|| incoming.event_kind()),
+            kind: relay.map(|_| incoming.event_kind()),
             null_term: incoming.change.null_term.filter(|_| incoming.is_from_site()),
-            relay: incoming.relay(None),
+            relay: relay.unwrap_or_default(),
             version: Some(incoming.change.id()),
             object: contents.object.clone(),
             ..ReplicaEffect::default()

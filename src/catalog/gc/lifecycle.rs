@@ -204,7 +204,7 @@ impl GarbageCollector {
     ) -> Result<(), CatalogError> {
         let prefix = common_prefix(&bucket.settings.lifecycle).to_owned().into();
         let mut request = ListVersions { prefix, max: PAGE_ENTRIES, ..ListVersions::default() };
-        let mut ranker = VersionRanker::default();
+        let (mut ranker, mut is_postponed) = (VersionRanker::default(), false);
         loop {
             // The other sites receive the expirations from the home.
             let current = self.bucket_with_rules(bucket.id).filter(|it| it.settings.is_home());
@@ -222,14 +222,18 @@ impl GarbageCollector {
             }
             let is_due = |version: &_| is_due_to_expire(&bucket, version, (now, day));
             let (due, retained): (Vec<_>, Vec<_>) = ranked.into_iter().partition(is_due);
-            if let Some((probe, _)) = due.first()
+            if let Some((probe, _)) = due.first().filter(|_| !is_postponed)
                 && let Some(site) = Box::pin(self.unconfirmed_site(&bucket, probe)).await?
             {
-                LIFECYCLE_ACTIONS.with_label_values(&["postponed"]).inc_by(due.len() as u64);
                 log::warn!(bucket = %bucket.name, site, "postponed expirations because a site is not in sync");
-                return Ok(());
+                is_postponed = true;
             }
-            self.expire_all(&bucket, &due).await;
+            match is_postponed {
+                true => {
+                    LIFECYCLE_ACTIONS.with_label_values(&["postponed"]).inc_by(due.len() as u64)
+                }
+                false => self.expire_all(&bucket, &due).await,
+            }
             self.transition_all(&bucket, &retained, (now, day)).await;
             let Some((key, version)) = page.next else { return Ok(()) };
             (request.after_key, request.after_version) = (key, version);

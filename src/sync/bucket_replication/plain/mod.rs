@@ -164,22 +164,10 @@ impl PlainDelivery<'_> {
 
     async fn round(&self) -> Result<(), PlainError> {
         let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
-        let mut version = change.summary.version;
-        // The site that sent the change delivers the history, unless it has failed. Sequencers of
-        // different sites are not comparable, so a second delivery could duplicate versions.
-        if let Some((site, placement)) =
-            change.summary.relayed_from().zip(bucket.settings.placement.as_ref())
-            && placement.is_stored_at(site)
-            && !placement.failed.contains_key(site)
-        {
-            let later =
-                self.catalog.has_later_change(bucket, key, subscription.id, change.sequencer);
-            if later.boxed().await? {
-                return Ok(());
-            }
-            version = None;
+        let (version, current) = (change.summary.version, self.open(None).await?);
+        if change.summary.relayed_from().is_some() {
+            return self.check_relayed(current).boxed().await;
         }
-        let current = self.open(None).await?;
         let is_current = |it: &ObjectReader| it.head.version == version;
         let Some(version) = version.filter(|_| !current.as_ref().is_some_and(is_current)) else {
             return self.send_current(current).boxed().await;
@@ -199,6 +187,23 @@ impl PlainDelivery<'_> {
             Err(error) if !error.is_permanent() => Err(error),
             _ => history,
         }
+    }
+
+    /// Checks only the current state for a change that another site has delivered. Sequencers of
+    /// different sites are not comparable, so a second delivery of the history could duplicate versions.
+    async fn check_relayed(&self, current: Option<ObjectReader>) -> Result<(), PlainError> {
+        let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
+        let is_skipped = match current {
+            // The object may have expired, which is not replicated.
+            None => !change.summary.kind.is_deletion(),
+            Some(_) => {
+                self.catalog
+                    .has_later_change(bucket, key, subscription.id, change.sequencer)
+                    .boxed()
+                    .await?
+            }
+        };
+        if is_skipped { Ok(()) } else { self.send_current(current).await }
     }
 
     /// Makes the destination's current object equal to `current`.

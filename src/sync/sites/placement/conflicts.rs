@@ -18,7 +18,7 @@ use quorate_base::types::Key;
 use quorate_catalog::{
     BodyError, BodyMd5, BodySource, ByteStream, CatalogError, DeletionRequest, DeliveryRequest,
     ListEntry, ListObjects, MasterKeyRef, NewEncryption, NewObject, ObjectReader, ObjectRecord,
-    VerifiedBody, WriteCondition,
+    VerifiedBody, VersionId, WriteCondition,
 };
 use quorate_cluster::tables::Level;
 use quorate_registry::{BucketRecord, CreateBucket, InvalidBucketName, OwnerId, RegistryError};
@@ -207,11 +207,15 @@ impl Placements {
             None if is_deletion => ConflictKind::Delete,
             None => ConflictKind::Unsaved,
         };
-        let later =
-            self.catalog.has_later_change(bucket, key, request.subscription.id, change.sequencer);
-        // A later write of this site has replaced the data, and is set aside in its turn.
-        if kind == ConflictKind::Unsaved && Box::pin(later).await? {
-            return Ok(());
+        if kind == ConflictKind::Unsaved {
+            let pending =
+                Box::pin(self.catalog.pending_changes(bucket, key, request.subscription.id))
+                    .await?;
+            let mut later = pending.iter().flatten().filter(|it| it.sequencer > change.sequencer);
+            // A later write of this site has replaced the data, and is set aside in its turn.
+            if later.any(|it| it.summary.version == change.summary.version) {
+                return Ok(());
+            }
         }
         let data = reader.map(|reader| SavedData {
             bytes: reader.read(0..reader.head.size),
@@ -266,7 +270,9 @@ impl Placements {
         request: DeliveryRequest<'_>,
     ) -> Result<Option<ObjectReader>, CatalogError> {
         let DeliveryRequest { bucket, key, change, .. } = request;
-        let mut reader = match self.catalog.get_object(bucket, key, change.summary.version).await {
+        // Versioning may have been enabled after the write.
+        let version = change.summary.version.or(bucket.is_versioned().then_some(VersionId::Null));
+        let mut reader = match self.catalog.get_object(bucket, key, version).await {
             Ok(reader) => reader,
             Err(
                 CatalogError::NoSuchKey

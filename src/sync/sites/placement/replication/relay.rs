@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{UnixMillis, deadline_in};
 use quorate_base::types::Key;
-use quorate_catalog::{CatalogError, DeliveryError, DeliveryRequest};
+use quorate_catalog::{CatalogError, Delivery, DeliveryError, DeliveryRequest};
 use quorate_registry::settings::Purpose;
 
 use crate::sites::placement::Placements;
@@ -53,7 +53,7 @@ async fn key_backlog(
 }
 
 impl Placements {
-    /// Registers the route that [`Placements::await_sender`] calls at other sites.
+    /// Registers the route that [`Placements::deliver_after_sender`] calls at other sites.
     #[doc(hidden)]
     pub fn serve_relays(&self) {
         self.sites.add_route(ROUTE, |sites, site: String, query| async move {
@@ -61,26 +61,31 @@ impl Placements {
         });
     }
 
-    /// Returns once this site may deliver a change to a replication target.
+    /// Delivers a change through `delivery`. A relayed change for a replication target first waits for
+    /// its sender, and the home delivers it like its own change if the sender does not.
     ///
     /// # Errors
-    /// Returns [`DeliveryError::Retry`] if the site that sent the change must deliver it first.
+    /// Returns the error of `delivery`, or [`DeliveryError::Retry`] if the sender must go first.
     #[doc(hidden)]
-    pub async fn await_sender(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
-        let placement = request.bucket.settings.placement.as_deref();
-        let sender = request
-            .change
-            .summary
-            .relayed_from()
-            .filter(|it| placement.is_some_and(|placement| placement.is_stored_at(it)));
+    pub async fn deliver_after_sender(
+        &self,
+        delivery: &dyn Delivery,
+        request: DeliveryRequest<'_>,
+    ) -> Result<(), DeliveryError> {
+        let sender = request.change.summary.relayed_from();
         let Some(sender) =
             sender.filter(|_| request.subscription.purpose() == Purpose::Replication)
         else {
-            return Ok(());
+            return delivery.deliver(request).await;
         };
         self.clock().sleep(HEAD_START.saturating_sub(self.age_of(request.change.time))).await;
         let deadline = deadline_in(self.clock(), WAIT_MAX);
         while !Box::pin(self.may_follow(sender, request)).await {
+            if request.bucket.settings.is_home() && self.age_of(request.change.time) >= WAIT_MAX {
+                let mut change = request.change.clone();
+                change.summary.requester = None;
+                return delivery.deliver(DeliveryRequest { change: &change, ..request }).await;
+            }
             if self.clock().monotonic() >= deadline {
                 return Err(DeliveryError::Retry(format!(
                     "site '{sender}' has not confirmed that it delivered the change; check that site"
@@ -88,14 +93,18 @@ impl Placements {
             }
             self.clock().sleep(HEAD_START).await;
         }
-        Ok(())
+        delivery.deliver(request).await
     }
 
     async fn may_follow(&self, sender: &str, request: DeliveryRequest<'_>) -> bool {
         let DeliveryRequest { bucket, subscription, key, change, .. } = request;
-        let is_overdue = self.age_of(change.time) >= WAIT_MAX;
-        if is_overdue && bucket.settings.is_home() {
-            return true;
+        let Some(placement) = bucket.settings.placement.as_deref() else { return false };
+        let is_overdue = self.age_of(change.time) >= WAIT_MAX && !bucket.settings.is_home();
+        // The home takes over the deliveries of a site that has failed or has left.
+        let is_gone = !placement.is_stored_at(sender) || placement.failed.contains_key(sender);
+        let sender = if is_gone && !bucket.settings.is_home() { &placement.home } else { sender };
+        if self.monitor.is_down(sender, self.clock().monotonic()) {
+            return false;
         }
         let query = (bucket.name.as_str(), key, &subscription.target);
         let backlog: KeyBacklog = match self.sites.call(sender, ROUTE, &query, WAIT_MAX).await {
@@ -105,8 +114,9 @@ impl Placements {
             _ => return false,
         };
         // Two active copies could wait for each other, so their names decide which one goes first.
-        let is_copy = bucket.settings.placement.as_ref().is_some_and(|it| it.home != sender);
-        let goes_first = is_overdue && is_copy && self.sites.local().as_deref() < Some(sender);
+
+        let goes_first =
+            is_overdue && placement.home != sender && self.sites.local().as_deref() < Some(sender);
         if goes_first || backlog.for_target.or(backlog.for_site).is_none() {
             return true;
         }
