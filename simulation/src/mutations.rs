@@ -840,13 +840,9 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::FailedHomeReceives,
-        (
-            LIBRARY,
-            "sites::placement::replication::tests::\
-             receiver_rejects_other_terms_and_waits_for_its_own_rejoin",
-        ),
+        ("site_merge", "losing_write_is_saved_although_the_winner_arrives_first"),
         1,
-        "a site accepts a change too early",
+        "the losing write is not set aside",
     ),
     test(
         Mutation::StampWithoutTerm,

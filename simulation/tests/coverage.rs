@@ -6,14 +6,15 @@ use std::fs;
 use std::path::Path;
 
 use quorate_base::env::mutation::Mutation;
+use quorate_simulation::bugs;
 use quorate_simulation::coverage::{MARKS, POINTS};
 use quorate_simulation::mutations::{Detector, LIBRARY, TABLE};
 
-/// Returns the string arguments of all `probe::<call>("…")` calls in the production sources.
+/// Returns the string arguments of all `<call>("…")` calls in the production sources.
 fn literals(call: &str) -> Vec<String> {
     let mut found = Vec::new();
     visit_sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../src"), &mut |text| {
-        for rest in text.split(&format!("probe::{call}(\"")).skip(1) {
+        for rest in text.split(&format!("{call}(\"")).skip(1) {
             found.push(rest.split('"').next().unwrap().to_owned());
         }
     });
@@ -32,7 +33,7 @@ fn visit_sources(directory: &Path, visit: &mut dyn FnMut(&str)) {
 }
 
 fn assert_lists(call: &str, listed: &[&str]) {
-    let found = literals(call);
+    let found = literals(&format!("probe::{call}"));
     let distinct: BTreeSet<&str> = found.iter().map(String::as_str).collect();
 
     assert_eq!(
@@ -63,9 +64,20 @@ fn every_planted_bug_is_listed_once() {
 }
 
 #[test]
+fn named_bugs_match_the_sources() {
+    let mut listed: Vec<&str> = bugs::NAMED.iter().map(|bug| bug.name).collect();
+    listed.sort_unstable();
+    // The documentation of `has_bug` uses a placeholder.
+    let found: BTreeSet<String> =
+        literals("has_bug").into_iter().filter(|it| it != "name").collect();
+
+    assert_eq!(listed, Vec::from_iter(found));
+}
+
+#[test]
 fn every_test_named_in_the_mutation_table_exists() {
-    for entry in TABLE {
-        let Detector::Test(test) = entry.finder else { continue };
+    for entry in bugs::all() {
+        let Detector::Test(test) = entry.detector else { continue };
         let package = Path::new(env!("CARGO_MANIFEST_DIR"));
         let roots = match test.target {
             LIBRARY => fs::read_dir(package.join("../src"))

@@ -15,7 +15,7 @@ use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::sites::{ACCESS_KEY, Deployment, REGION, SECRET_KEY, Site};
 use quorate_simulation::world::{WorldOptions, simulate};
-use quorate_sync::sites::{FailoverRequest, SetPlacementRequest};
+use quorate_sync::sites::{ConflictAction, FailoverRequest, SetPlacementRequest};
 
 const BUCKET: &str = "data";
 const VERSIONED: &str =
@@ -100,6 +100,17 @@ async fn configure(site: &Site, name: &str, xml: &str) {
     send(site, S3Request::bucket(Method::PUT).query(name, "").bytes(xml.to_owned())).await;
 }
 
+async fn enable_locks(site: &Site) {
+    configure(site, "versioning", VERSIONED).await;
+    let lock = "<ObjectLockEnabled>Enabled</ObjectLockEnabled>";
+    configure(
+        site,
+        "object-lock",
+        &format!("<ObjectLockConfiguration>{lock}</ObjectLockConfiguration>"),
+    )
+    .await;
+}
+
 async fn set_lifecycle(site: &Site, action: &str) {
     let rule = format!("<Rule><Status>Enabled</Status><Filter></Filter>{action}</Rule>");
     configure(
@@ -172,14 +183,7 @@ fn write_reaches_a_third_site_although_its_home_cannot() {
 #[test]
 fn concurrent_hold_voids_a_deletion_until_it_is_released() {
     with_sites(&["east", "west"], PlacementMode::Follow, async |sites, all| {
-        configure(&all[0], "versioning", VERSIONED).await;
-        let lock = "<ObjectLockEnabled>Enabled</ObjectLockEnabled>";
-        configure(
-            &all[0],
-            "object-lock",
-            &format!("<ObjectLockConfiguration>{lock}</ObjectLockConfiguration>"),
-        )
-        .await;
+        enable_locks(&all[0]).await;
         let version = put(&all[0], "evidence").await;
         let delete = || object(Method::DELETE).query("versionId", &version);
         let hold = |status| {
@@ -202,6 +206,58 @@ fn concurrent_hold_voids_a_deletion_until_it_is_released() {
             let response = site.client(0).s3(BUCKET, object(Method::GET)).await.unwrap();
             assert_eq!(response.status, StatusCode::NOT_FOUND, "at {}", site.name);
         }
+    });
+}
+
+#[test]
+fn concurrent_retentions_merge_into_the_stricter_mode_and_the_later_date() {
+    with_sites(&["east", "west"], PlacementMode::Follow, async |sites, all| {
+        enable_locks(&all[0]).await;
+        put(&all[0], "evidence").await;
+        sites.sleep(1).await;
+        sites.fail_over().await;
+        for (site, mode, year) in [(&all[0], "COMPLIANCE", 2080), (&all[1], "GOVERNANCE", 2090)] {
+            let date = format!("<RetainUntilDate>{year}-01-01T00:00:00Z</RetainUntilDate>");
+            send(
+                site,
+                object(Method::PUT)
+                    .query("retention", "")
+                    .bytes(format!("<Retention><Mode>{mode}</Mode>{date}</Retention>")),
+            )
+            .await;
+        }
+
+        sites.heal().await;
+
+        for site in all {
+            let head = send(site, object(Method::HEAD)).await;
+            assert_eq!(head.header("x-amz-object-lock-mode").unwrap(), "COMPLIANCE");
+            assert!(
+                head.header("x-amz-object-lock-retain-until-date").unwrap().starts_with("2090")
+            );
+        }
+    });
+}
+
+#[test]
+fn losing_write_is_saved_although_the_winner_arrives_first() {
+    with_sites(&["east", "west"], PlacementMode::Active, async |sites, all| {
+        sites.fail_over().await;
+        put(&all[1], "winner").await;
+        put(&all[0], "loser").await;
+        // East learns the new term, but cannot deliver its own write.
+        sites.0.internet.heal();
+        sites.0.internet.block_path("east", "/.quorate/data/replica");
+        sites.sleep(10).await;
+
+        sites.heal().await;
+
+        sites.assert_everywhere("winner").await;
+        let report = all[0]
+            .command(|node| async move { node.placements().conflicts(ConflictAction::List).await })
+            .await
+            .unwrap();
+        assert_eq!(report.conflicts.iter().map(|it| it.size).collect::<Vec<_>>(), [5]);
     });
 }
 

@@ -41,6 +41,8 @@ struct State {
     cuts: BTreeSet<(String, String)>,
     /// The share of responses between clusters that are lost, per 1,000.
     loss_permille: u16,
+    /// The clusters whose requests to a path never arrive.
+    blocked_paths: Vec<(&'static str, &'static str)>,
     requests: u64,
     webhook_bodies: Vec<Bytes>,
 }
@@ -77,6 +79,11 @@ impl Internet {
         self.state.lock().cuts.insert((from.to_owned(), to.to_owned()));
     }
 
+    /// Drops the requests of the cluster `from` to `path`.
+    pub fn block_path(&self, from: &'static str, path: &'static str) {
+        self.state.lock().blocked_paths.push((from, path));
+    }
+
     /// Loses this share of the responses between clusters, per 1,000.
     pub fn lose_responses(&self, permille: u16) {
         self.state.lock().loss_permille = permille;
@@ -85,6 +92,7 @@ impl Internet {
     /// Ends all cuts and losses.
     pub fn heal(&self) {
         self.state.lock().cuts.clear();
+        self.state.lock().blocked_paths.clear();
         self.lose_responses(0);
     }
 
@@ -112,7 +120,13 @@ impl Internet {
         };
         let latency = Duration::from_millis(if from.is_some() { seed.between(5, 30) } else { 1 });
         self.time.sleep(latency).await;
-        if self.is_cut(from, &host) {
+        let is_blocked = self
+            .state
+            .lock()
+            .blocked_paths
+            .iter()
+            .any(|it| Some(it.0) == from && it.1 == request.uri().path());
+        if is_blocked || self.is_cut(from, &host) {
             self.time.sleep(CONNECT_TIMEOUT).await;
             return Err(TransportError::Unreached("the connection timed out".to_owned()));
         }

@@ -196,6 +196,17 @@ impl Run {
                 versions.filter(|it| it.data.is_some()).map(|it| (it.data, it.tag)).collect()
             };
             let (ours, theirs) = (objects(contents), objects(backup));
+            let is_kept = {
+                let ledger = self.ledger.borrow();
+                ledger.of(key).any(|it| it.is_put() && it.is_acknowledged())
+                    && !ledger
+                        .of(key)
+                        .any(|it| matches!(it.action, Action::Delete | Action::DeleteVersion))
+            };
+            ensure!(
+                !(is_kept && theirs.is_empty()),
+                "I2: no client deleted {key}, but it has no backup"
+            );
             let is_undone =
                 self.ledger.borrow().of(key).any(|it| it.action == Action::DeleteVersion);
             let is_complete = match retains {
@@ -263,8 +274,8 @@ impl Run {
             let response =
                 site.client(0).with_key(key).s3("missing", S3Request::bucket(Method::GET)).await?;
             ensure!(
-                response.status != StatusCode::NOT_FOUND,
-                "I4: the revoked key {key} works at {}",
+                response.status == StatusCode::FORBIDDEN,
+                "I4: the revoked key {key} is not rejected at {}",
                 site.name
             );
         }

@@ -12,6 +12,8 @@ use crate::faults::pick;
 pub(super) const DAY: Duration = Duration::from_secs(5);
 /// The age at which a current object expires, in days.
 pub(super) const EXPIRY_DAYS: u32 = 6;
+/// The time for which a noncurrent version is retained, in days.
+pub(super) const NONCURRENT_DAYS: u32 = 3;
 /// The prefix of the keys that the lifecycle rule selects.
 pub(super) const EXPIRING: &str = "tmp/";
 

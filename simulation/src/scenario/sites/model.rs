@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 
-use super::features::{DAY, EXPIRY_DAYS, Features};
+use super::features::{DAY, EXPIRY_DAYS, Features, NONCURRENT_DAYS};
 use super::ledger::{Action, Ledger, Write, WriteId};
 
 /// A version or a delete marker, as a cluster stores it.
@@ -87,10 +87,10 @@ impl KeyModel<'_> {
         else {
             return Ok(());
         };
-        let mut deletions = self.writes().filter(|it| it.action == Action::Delete);
-        let is_requested =
-            deletions.any(|it| it.version.as_ref().is_none_or(|id| *id == marker.id));
         let put = &self.ledger.writes[*hidden];
+        let mut deletions = self.writes().filter(|it| it.action == Action::Delete);
+        let is_requested = deletions
+            .any(|it| it.version.as_ref().map_or(!it.precedes(put), |id| *id == marker.id));
         ensure!(is_requested || self.is_due(put), "I13: an expiry marker hides {put:?}");
         Ok(())
     }
@@ -98,8 +98,12 @@ impl KeyModel<'_> {
     fn check_existence(&self, put: &Write, stored: Option<&Version>) -> anyhow::Result<()> {
         let deletions = self.changes(put, Action::DeleteVersion);
         let Some(stored) = stored else {
-            let was_noncurrent =
-                self.writes().any(|it| it.replaces() && it.id != put.id && !it.precedes(put));
+            let was_noncurrent = self.writes().any(|it| {
+                it.replaces()
+                    && it.id != put.id
+                    && !it.precedes(put)
+                    && it.time.start + DAY * NONCURRENT_DAYS <= self.now
+            });
             let is_expired =
                 self.is_due(put) || (self.features.expires(self.key) && was_noncurrent);
             ensure!(is_expired || !deletions.is_empty(), "I2: the version of {put:?} is lost");

@@ -8,7 +8,7 @@ use quorate_registry::identities::Secret;
 use quorate_registry::{RemoteBucket, Target, Versioning};
 use quorate_sync::bucket_import::ImportOptions;
 
-use super::features::{EXPIRING, EXPIRY_DAYS, Feature};
+use super::features::{EXPIRING, EXPIRY_DAYS, Feature, NONCURRENT_DAYS};
 use super::ledger::{Action, Outcome, data_of};
 use super::values::{REGISTERS, SIBLINGS};
 use super::{BUCKET, Run, SECOND_BUCKET, SETTLE_TIMEOUT};
@@ -104,7 +104,8 @@ impl Run {
             let rule = format!(
                 "<Rule><Status>Enabled</Status><Filter><Prefix>{EXPIRING}</Prefix></Filter>\
                  <Expiration><Days>{EXPIRY_DAYS}</Days></Expiration><NoncurrentVersionExpiration>\
-                 <NoncurrentDays>3</NoncurrentDays></NoncurrentVersionExpiration></Rule>"
+                 <NoncurrentDays>{NONCURRENT_DAYS}</NoncurrentDays>\
+                 </NoncurrentVersionExpiration></Rule>"
             );
             configure(home, ("lifecycle", "Lifecycle"), &rule).await?;
         }
