@@ -132,11 +132,12 @@ fn third_site_does_not_revive_an_object_after_a_purge() {
     with_sites(6, 3, |sites| async move {
         sites.set_links(Link::Down);
         sites.set_link((2, 1), Link::Up);
-        sites.set_link((1, 0), Link::Up);
         sites.at(2).put("k", "data").await.unwrap();
         sites.sleep(2).await;
         assert!(sites.at(1).text("k").await.is_some());
         sites.at(1).delete("k", None).await.unwrap();
+        // Site 0 must not receive the object, whose relay would keep the tombstone.
+        sites.set_link((1, 0), Link::Up);
         sites.sleep(PURGE_SECONDS).await;
         sites.set_link((2, 0), Link::Up);
         sites.sleep(12).await;
