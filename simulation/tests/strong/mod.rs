@@ -4,6 +4,7 @@
 mod changes;
 mod contention;
 mod corruption;
+mod foreign_store;
 mod harness;
 mod import;
 mod outages;

@@ -7,18 +7,21 @@ use http::Method;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{deadline_in, log, timeout_at};
-use quorate_catalog::{ImportState, OriginQuery, import_of};
+use quorate_catalog::{ImportState, import_of};
 use quorate_cluster::tables::Level;
-use quorate_network::client::s3::S3Request;
+use quorate_network::client::s3::{ListQuery, S3Request};
 use quorate_registry::settings::{BucketSettings, Purpose, SubscriptionRules};
 use quorate_registry::{BucketRecord, RegistryError};
 
 use super::error::ImportError;
 use super::importer::{Importer, running_import};
 use super::progress::{ImportOptions, ImportPhase, ImportStatus, Progress};
+use crate::bucket_replication::ListingCursor;
 
 /// Time for which a cancellation searches for objects that have not been copied.
 const LOSS_SEARCH: Duration = Duration::from_secs(8);
+/// Time for which the start of an import examines the origin's order. The scan continues that check.
+const ORDER_CHECK: Duration = Duration::from_secs(5);
 /// Maximum number of keys that a loss report names.
 const LOSS_KEYS_MAX: usize = 10;
 
@@ -69,13 +72,17 @@ impl Importer {
     /// Returns an error if the target is not a readable S3 bucket.
     pub async fn check_origin(&self, target: &str) -> Result<Vec<String>, ImportError> {
         let origin = self.connect(&*self.target(target)?)?;
-        origin.list(&OriginQuery { max: 1, ..OriginQuery::default() }).await?;
+        origin.0.list_objects(ListQuery { max_keys: Some(1), ..ListQuery::default() }).await?;
         let request = S3Request::bucket(Method::GET).query("versioning", "");
         let versioning = origin.0.document(request, "VersioningConfiguration").await;
         let is_versioned = versioning.is_ok_and(|(_, it)| it.text_of("Status").is_some());
         let warning = "the origin is versioned; only current objects are imported, without their \
                        version IDs, retention periods and legal holds";
-        Ok(is_versioned.then(|| warning.to_owned()).into_iter().collect())
+        let hidden = "MinIO does not list a key such as 'report/page' while the object 'report' \
+                      exists; if you have such keys, use --manual-finish and read each of them \
+                      through this cluster before you finish the import";
+        let warnings = [(is_versioned, warning), (origin.is_product("MinIO").await, hidden)];
+        Ok(warnings.into_iter().filter(|it| it.0).map(|it| it.1.to_owned()).collect())
     }
 
     /// Starts to import from `target` into `bucket`. If that import is running, only its options
@@ -98,16 +105,21 @@ impl Importer {
         if let Some(other) = running.filter(|import| import.target != target) {
             return Err(ImportError::Conflict(conflict(&other.target)));
         }
-        let probe = self.connect_for(bucket, target)?.0.head_bucket().await;
+        let (origin, clock) = (self.connect_for(bucket, target)?, &**self.clock());
+        let probe = origin.0.head_bucket().await;
         if probe.is_err_and(|error| error.status() == Some(409)) {
             let reason = format!("the target '{target}' is the bucket '{}' itself", bucket.name);
             return Err(ImportError::Invalid(reason));
         }
+        let check = Box::pin(origin.appears_unsorted());
+        let is_unsorted = running.is_none()
+            && timeout_at(clock, deadline_in(clock, ORDER_CHECK), check).await == Some(Ok(true));
         let (generation, started_unix_ms) = (self.new_generation(), self.clock().wall().0);
         let reset = |progress: &mut Progress| {
             if running.is_none() {
                 let target = target.to_owned();
-                *progress = Progress { target, started_unix_ms, ..Progress::default() };
+                *progress =
+                    Progress { target, started_unix_ms, is_unsorted, ..Progress::default() };
             }
             (progress.options, progress.generation) = (options, generation);
             Ok(())
@@ -141,7 +153,8 @@ impl Importer {
             (progress.options.manual_finish, progress.generation) = (false, generation);
             progress.error = None;
             if progress.passes > 0 && progress.outcome.is_none() {
-                (progress.after, progress.current, progress.last) = <_>::default();
+                progress.rewind();
+                progress.last = None;
             }
             Ok(())
         };
@@ -168,13 +181,9 @@ impl Importer {
         bucket: &BucketRecord,
         loss: &mut ImportLoss,
     ) -> Result<(), ImportError> {
-        let origin = self.origin_of(bucket)?;
-        let mut query = OriginQuery { max: 1000, ..OriginQuery::default() };
+        let (mut cursor, mut last_key) = (ListingCursor::default(), String::new());
         loop {
-            let page = origin.list(&query).await?;
-            let Some(page) = self.catalog.compare_with_origin(bucket, page).await? else {
-                return Ok(());
-            };
+            let page = self.examine_page(bucket, &cursor, &last_key).await?;
             for (key, object, _) in page.objects.iter().filter(|it| it.2 != ImportState::Settled) {
                 loss.objects += 1;
                 loss.bytes = loss.bytes.saturating_add(object.size);
@@ -186,7 +195,7 @@ impl Importer {
                 loss.complete = true;
                 return Ok(());
             };
-            query.after = next;
+            (cursor, last_key) = (next, page.last_key);
         }
     }
 

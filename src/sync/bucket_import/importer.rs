@@ -11,6 +11,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use http::{HeaderMap, HeaderValue, header};
 use parking_lot::Mutex;
+use quorate_base::env::mutation::has_bug;
 use tokio::sync::oneshot;
 
 use quorate_base::env::{Clock, is_bulk, log};
@@ -28,7 +29,7 @@ use super::error::ImportError;
 use super::metrics;
 use super::remote::{RemoteOrigin, importer_agent};
 
-/// Size up to which a GET waits for the object's copy, in bytes. A larger object is streamed from
+/// Size up to which a read waits for the object's copy, in bytes. A GET streams a larger object from
 /// the origin while it is copied in the background.
 const AWAITED_BYTES_MAX: u64 = 4 << 20;
 /// Maximum number of concurrent copies on one node.
@@ -129,6 +130,13 @@ impl Importer {
         self.connect_for(bucket, &running_import(bucket)?.target)
     }
 
+    /// Returns whether the import that `bucket` has is still running, as far as this node knows.
+    pub(super) fn is_running(&self, bucket: &BucketRecord) -> bool {
+        let current = self.registry().bucket_by_id(bucket.id).zip(import_of(bucket));
+        current
+            .is_some_and(|(bucket, import)| bucket.settings.subscriptions.get(import.id).is_some())
+    }
+
     /// Starts to copy `key`, or joins its running copy. Returns an error if `copies_max` copies of
     /// other keys are running.
     pub(super) fn start_copy(
@@ -214,9 +222,12 @@ impl Importer {
                 Ok(CopyOutcome::Copied | CopyOutcome::Superseded) => return Ok(OriginRead::Copied),
                 // The object stays readable although a quota or a full disk prevents its copy.
                 Err(ImportError::Unavailable(_)) => {}
-                Err(error) => return Err(error),
+                Err(error) => {
+                    return self.keep_served(bucket, key, object.size).await.and(Err(error));
+                }
             }
         }
+        self.keep_served(bucket, key, object.size).await?;
         object.tags = origin.tags(key).await?;
         let (key, etag) = (key.clone(), object.etag.clone());
         let reader = move |range| origin.clone().read(key.clone(), etag.clone(), range);
@@ -230,8 +241,29 @@ impl Importer {
     ) -> Result<Option<OriginObject>, ImportError> {
         let origin = self.origin_of(bucket)?;
         let Some(object) = origin.head(key).await? else { return Ok(None) };
+        // A small object must be copied anyway, and a listing can cost the origin more than that copy.
+        let is_copied = object.size <= AWAITED_BYTES_MAX
+            && !has_bug("import-forgets-served-keys")
+            && self.copy_object(bucket, key, Some(object.size)).await == Ok(CopyOutcome::Copied);
+        if !is_copied {
+            self.keep_served(bucket, key, object.size).await?;
+        }
         // Policies can depend on tags, and not every store reports their number for a HEAD.
         Ok(Some(OriginObject { tags: origin.tags(key).await?, ..object }))
+    }
+
+    async fn list_page(
+        &self,
+        bucket: &BucketRecord,
+        query: &OriginQuery,
+    ) -> Result<OriginPage, ImportError> {
+        let (origin, progress) =
+            (self.origin_of(bucket)?, self.progress(bucket.id).unwrap_or_default());
+        match progress.is_unsorted && !has_bug("origin-listing-assumed-sorted") {
+            false => origin.list(query).await,
+            true if progress.has_copied_all() => Ok(OriginPage::default()),
+            true => origin.list_unsorted(query).await,
+        }
     }
 }
 
@@ -275,7 +307,6 @@ impl Origin for Importer {
         bucket: &BucketRecord,
         query: &OriginQuery,
     ) -> Result<OriginPage, CatalogError> {
-        let listed = async { self.origin_of(bucket)?.list(query).await };
-        for_client(bucket, listed.await)
+        for_client(bucket, self.list_page(bucket, query).await)
     }
 }

@@ -11,7 +11,8 @@
 //! 2. A key is reported as missing only if the origin has confirmed that it does not have the key.
 //! 3. A copy is committed only after its length and all digests that the origin offers match.
 //! 4. An import ends by itself only after a complete pass over the origin has found every key
-//!    settled.
+//!    settled. The pass does not depend on the order in which the origin lists.
+//! 5. An object that a client has read is kept, even if the origin does not list it.
 //!
 //! # Failure cases
 //! - *The origin is unreachable.* Requests that need it fail with 503. Other requests are served.
@@ -26,10 +27,13 @@ mod body;
 mod control;
 mod error;
 mod importer;
+mod listing;
 mod metrics;
+mod pass;
 mod progress;
 mod remote;
 mod scan;
+mod unlisted;
 
 pub use control::{CancelReport, ImportLoss};
 pub use error::ImportError;

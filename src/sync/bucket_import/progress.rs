@@ -3,6 +3,7 @@
 //! The progress is a document of the registry, so every member can report and resume it. Only the
 //! bucket's subscription decides whether an import is running.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -14,13 +15,14 @@ use quorate_registry::BucketRecord;
 
 use super::error::ImportError;
 use super::importer::Importer;
+use crate::bucket_replication::ListingCursor;
 
 /// The prefix of the name of a progress document. The bucket ID follows it.
 pub(super) const DOCUMENT_PREFIX: &str = "local/import:";
 /// Maximum number of problems that a pass describes.
 const PROBLEMS_MAX: usize = 20;
-/// Maximum length of the key and of the reason of a problem, in characters.
-const PROBLEM_CHARS_MAX: usize = 1024;
+/// Maximum length of a reported key or reason, in characters.
+pub(super) const TEXT_CHARS_MAX: usize = 1024;
 
 /// The operator's choices for an import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,8 +104,14 @@ impl PassCounts {
         self.failed.saturating_add(self.newer_in_origin)
     }
 
+    /// Counts a key that could not be copied.
+    pub(super) fn fail(&mut self, key: &[u8], reason: &str) {
+        self.failed += 1;
+        self.describe(key, reason);
+    }
+
     pub(super) fn describe(&mut self, key: &[u8], reason: &str) {
-        let clipped = |text: &str| text.chars().take(PROBLEM_CHARS_MAX).collect();
+        let clipped = |text: &str| text.chars().take(TEXT_CHARS_MAX).collect();
         if self.problems.len() < PROBLEMS_MAX {
             let key = clipped(&String::from_utf8_lossy(key));
             self.problems.push(ImportProblem { key, reason: clipped(reason) });
@@ -123,8 +131,14 @@ pub(super) struct Progress {
     pub(super) started_unix_ms: u64,
     /// The number of complete passes.
     pub(super) passes: u64,
-    /// The key after which the current pass continues.
+    /// The last key that the current pass has examined.
     pub(super) after: String,
+    /// The page with which the current pass continues.
+    pub(super) cursor: ListingCursor,
+    /// Whether the origin is known not to list in byte order.
+    pub(super) is_unsorted: bool,
+    /// The keys and sizes of objects that clients have read, and that the origin may not list.
+    pub(super) unlisted: BTreeMap<String, u64>,
     pub(super) current: PassCounts,
     /// The latest complete pass.
     pub(super) last: Option<PassCounts>,
@@ -140,7 +154,20 @@ pub(super) struct Progress {
 impl Progress {
     /// Returns whether the latest complete pass was a comparison that found every key settled.
     pub(super) fn is_clean(&self) -> bool {
-        self.passes >= 2 && self.last.as_ref().is_some_and(|it| it.copied + it.unresolved() == 0)
+        self.passes >= 2
+            && self.unlisted.is_empty()
+            && self.last.as_ref().is_some_and(|it| it.copied + it.unresolved() == 0)
+    }
+
+    /// Returns whether the latest complete pass left no key vacant.
+    pub(super) fn has_copied_all(&self) -> bool {
+        self.last.as_ref().is_some_and(|pass| pass.failed == 0)
+    }
+
+    /// Returns to the start of the origin's listing, and returns the findings up to here.
+    pub(super) fn rewind(&mut self) -> PassCounts {
+        (self.after, self.cursor) = <_>::default();
+        std::mem::take(&mut self.current)
     }
 }
 
@@ -204,11 +231,11 @@ impl Importer {
     }
 
     /// Applies `edit` to the progress of `bucket`, which starts empty if it does not exist.
-    pub(super) async fn change_progress(
+    pub(super) async fn change_progress<T: Send>(
         &self,
         bucket: BucketId,
-        edit: impl Fn(&mut Progress) -> Result<(), ImportError> + Send + Sync,
-    ) -> Result<(), ImportError> {
+        edit: impl Fn(&mut Progress) -> Result<T, ImportError> + Send + Sync,
+    ) -> Result<T, ImportError> {
         let change = |stored: &mut Option<Progress>| edit(stored.get_or_insert_default());
         Box::pin(self.registry().change_document(&document_name(bucket), change)).await
     }

@@ -9,17 +9,13 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::{HeaderMap, HeaderValue, Method};
 use http_body_util::BodyExt as _;
+use quorate_base::env::mutation::has_bug;
 
-use quorate_base::env::Clock;
+use quorate_base::env::{Clock, UnixMillis};
 use quorate_base::types::{BucketId, Key};
-use quorate_catalog::{
-    CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, OriginEntry, OriginObject, OriginPage,
-    OriginQuery,
-};
+use quorate_catalog::{CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, OriginObject};
 use quorate_network::client::outbound::OutboundBody;
-use quorate_network::client::s3::{
-    ListQuery, ObjectPage, RemoteError, RemoteHead, S3Client, S3Request,
-};
+use quorate_network::client::s3::{RemoteError, RemoteHead, S3Client, S3Request};
 use quorate_registry::settings::Tags;
 
 use super::body::{EtagKind, OriginBody};
@@ -43,8 +39,6 @@ const ETAG_BYTES_MAX: usize = 128;
 const PARTS_MAX: usize = 10_000;
 /// Number of part sizes that are requested concurrently.
 const CONCURRENT_PART_REQUESTS: usize = 8;
-/// Maximum number of consecutive pages without a usable entry in the origin's listing.
-const EMPTY_PAGES_MAX: usize = 100;
 /// The header that reports server-side encryption.
 const ENCRYPTION_HEADER: &str = "x-amz-server-side-encryption";
 /// The error codes with which MinIO rejects a name that it cannot store.
@@ -57,11 +51,11 @@ pub fn importer_agent(bucket: BucketId) -> String {
     format!("Quorate-Import/{bucket}")
 }
 
-fn is_unstorable_name(error: &RemoteError) -> bool {
+pub(super) fn is_unstorable_name(error: &RemoteError) -> bool {
     UNSTORABLE_NAME_CODES.contains(&error.code())
 }
 
-fn malformed(problem: &str) -> ImportError {
+pub(super) fn malformed(problem: &str) -> ImportError {
     RemoteError::Malformed(problem.to_owned()).into()
 }
 
@@ -133,28 +127,6 @@ fn etag_kind(head: &RemoteHead, object: &OriginObject) -> EtagKind {
     if is_md5 && is_computable { EtagKind::Digest } else { EtagKind::Opaque }
 }
 
-/// Returns the entries of `page` that follow `query.after`, in order.
-fn entries_of(page: ObjectPage, query: &OriginQuery) -> Vec<OriginEntry> {
-    let objects = page.objects.into_iter().map(|it| OriginEntry {
-        position: it.key.into(),
-        object: Some(OriginObject::listed(it.size, it.etag, it.last_modified)),
-    });
-    let prefixes = page
-        .common_prefixes
-        .into_iter()
-        .map(|it| OriginEntry { position: it.into(), object: None });
-    let mut entries: Vec<OriginEntry> = objects.chain(prefixes).collect();
-    entries.retain(|OriginEntry { position, object }| {
-        // A common prefix is listed if the listing starts inside it.
-        let contains_start = object.is_none() && query.after.starts_with(position);
-        let follows = *position > query.after || (contains_start && *position != query.after);
-        follows && position.starts_with(&query.prefix)
-    });
-    entries.sort_by(|one, other| one.position.cmp(&other.position));
-    entries.dedup_by(|one, other| one.position == other.position);
-    entries
-}
-
 /// The origin of one import. It is cheap to clone.
 #[derive(Clone)]
 pub(super) struct RemoteOrigin(pub(super) S3Client);
@@ -167,7 +139,9 @@ impl RemoteOrigin {
             Ok(headers) => Some(RemoteHead::of(headers)?),
             // Only the error code of a GET distinguishes a missing key from a missing bucket.
             Err(error) if matches!(error.status(), Some(400 | 404)) => {
-                self.get(key, HeaderMap::new()).await?.map(|(head, _)| head)
+                let head = self.get(key, HeaderMap::new()).await?.map(|(head, _)| head);
+                // SeaweedFS answers a GET of a directory with an empty body.
+                head.filter(|head| head.size > 0 || error.status() == Some(400))
             }
             Err(error) => return Err(error.into()),
         };
@@ -182,6 +156,8 @@ impl RemoteOrigin {
         headers.insert("x-amz-checksum-mode", HeaderValue::from_static("ENABLED"));
         match self.0.get_object(key.as_str(), None, headers).await {
             Err(error) if is_unstorable_name(&error) => Ok(None),
+            // This is a directory of SeaweedFS.
+            Ok(Some((head, _))) if head.size == 0 && head.etag.is_empty() => Ok(None),
             result => Ok(result?),
         }
     }
@@ -189,7 +165,8 @@ impl RemoteOrigin {
     /// Returns the tags of an object. An origin without tagging has none.
     pub(super) async fn tags(&self, key: &Key) -> Result<Tags, ImportError> {
         let pairs = match self.0.get_tags(key.as_str(), None).await {
-            Err(error) if error.status() == Some(501) => Vec::new(),
+            Err(error) if matches!(error.status(), Some(405 | 501)) => Vec::new(),
+            Err(error) if matches!(error.code(), "NoSuchTagSet" | "NotImplemented") => Vec::new(),
             result => result?,
         };
         let invalid =
@@ -218,7 +195,9 @@ impl RemoteOrigin {
             (head, body) = again;
         }
         let mut object = OriginObject { parts, ..object_of(&head)? };
-        if head.header("x-amz-tagging-count").is_some_and(|count| count != "0") {
+        // Some stores never send the count, and S3 omits it if the caller may not read the tags.
+        let count = head.header("x-amz-tagging-count");
+        if count != Some("0") && (count.is_some() || !has_bug("import-trusts-tag-count")) {
             object.tags = self.tags(key).await?;
         }
         let body = OriginBody::new(body, &object, etag_kind(&head, &object), clock);
@@ -270,39 +249,35 @@ impl RemoteOrigin {
         stream::once(opened).try_flatten().map_err(CatalogError::from).boxed()
     }
 
-    /// Lists one page.
-    pub(super) async fn list(&self, query: &OriginQuery) -> Result<OriginPage, ImportError> {
-        let is_inside = query.after.starts_with(&query.prefix);
-        if !is_inside && query.after > query.prefix {
-            return Ok(OriginPage::default());
-        }
-        let text = |bytes: &Bytes| String::from_utf8_lossy(bytes).into_owned();
-        let (prefix, delimiter) = (text(&query.prefix), query.delimiter.as_ref().map(text));
-        // MinIO rejects a start that is outside the prefix.
-        let after = Some(text(&query.after)).filter(|after| is_inside && !after.is_empty());
-        let mut continuation = None;
-        for _ in 0..EMPTY_PAGES_MAX {
-            let request = ListQuery {
-                prefix: &prefix,
-                delimiter: delimiter.as_deref(),
-                start_after: after.as_deref(),
-                continuation: continuation.as_deref(),
-                // The origin may repeat the common prefix after which the listing starts.
-                max_keys: Some(query.max.saturating_add(1).min(1000)),
-            };
-            let mut page = match self.0.list_objects(request).await {
-                Err(error) if is_unstorable_name(&error) && after.is_none() => {
-                    ObjectPage::default()
-                }
-                result => result?,
-            };
-            continuation = page.next.take();
-            let entries = entries_of(page, query);
-            let last = entries.last().map(|entry| entry.position.clone());
-            if continuation.is_none() || last.is_some() {
-                return Ok(OriginPage { entries, end: continuation.and(last) });
+    /// Returns whether the origin's `Server` header names this product.
+    pub(super) async fn is_product(&self, name: &str) -> bool {
+        let headers = self.0.head_bucket().await.unwrap_or_default();
+        headers
+            .get(http::header::SERVER)
+            .is_some_and(|it| it.as_bytes().starts_with(name.as_bytes()))
+    }
+
+    /// Returns the object that has the name of a directory, if it has any data.
+    pub(super) async fn directory_object(
+        &self,
+        name: &Key,
+    ) -> Result<Option<OriginObject>, ImportError> {
+        let head = match self.get(name, HeaderMap::new()).await {
+            // The object may exist but be unreadable. Its copy then reports the key.
+            Err(ImportError::Origin(error)) if matches!(error.status(), Some(400 | 403)) => {
+                return Ok(Some(OriginObject::listed(0, String::new(), UnixMillis(0))));
             }
-        }
-        Err(malformed("the listing does not advance"))
+            result => result?.map(|(head, _)| head).filter(|head| head.size > 0),
+        };
+        Ok(head
+            .map(|it| OriginObject::listed(it.size, it.etag, it.last_modified.unwrap_or_default())))
+    }
+
+    /// Returns whether a GET of `key` yields at least one byte.
+    pub(super) async fn has_data(&self, key: &str) -> Result<bool, ImportError> {
+        let Some((_, mut body)) = self.0.get_object(key, None, HeaderMap::new()).await? else {
+            return Ok(false);
+        };
+        Ok(matches!(body.frame().await, Some(Ok(_))))
     }
 }

@@ -11,11 +11,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use parking_lot::Mutex;
+use quorate_network::client::s3::RemoteError;
 use tokio::sync::Semaphore;
 
 use quorate_base::env::{Monotonic, NextStep, Step, TaskHandle, Worker, log};
 use quorate_base::types::{BucketId, ExponentialBackoff, Key, NodeId};
-use quorate_catalog::{ImportState, OriginQuery, import_of};
+use quorate_catalog::{ImportState, OriginObject, import_of};
 use quorate_cluster::membership::Liveness;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::SubscriptionId;
@@ -23,16 +24,14 @@ use quorate_registry::settings::SubscriptionId;
 use super::error::ImportError;
 use super::importer::{CopyOutcome, Importer};
 use super::metrics;
-use super::progress::{DOCUMENT_PREFIX, ImportPhase, Progress};
+use super::progress::{DOCUMENT_PREFIX, ImportPhase, PassCounts, Progress};
 
 /// Interval at which a node checks which buckets it must scan.
 const ASSIGNMENT_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of objects that the scans of one node copy concurrently.
 const CONCURRENT_COPIES: usize = 16;
-/// Number of keys that a pass lists at once.
-const PAGE_KEYS: usize = 500;
 /// Number of objects, and their size in bytes, at which a batch of copies ends before its page does.
-/// The position and the counts advance only between batches.
+/// The number of copied objects advances only between batches.
 const BATCH_OBJECTS: usize = 128;
 const BATCH_BYTES: u64 = 1 << 30;
 /// Time at the bandwidth limit above which the listed size of an object is confirmed first.
@@ -122,7 +121,8 @@ impl Scheduler {
             permits: Arc::clone(&self.permits),
             bucket,
             import,
-            progress,
+            // Requests add to these keys, so only the stored progress has all of them.
+            progress: Progress { unlisted: BTreeMap::new(), ..progress },
             last_checkpoint: now,
             paced_until: Mutex::new(now),
             pass_delay: PASS_BACKOFF.first(),
@@ -185,27 +185,53 @@ impl Scan {
     /// Processes one page, or ends the import.
     async fn advance(&mut self, bucket: &BucketRecord) -> Result<(), ImportError> {
         if self.progress.outcome.is_some() {
-            // The checkpoint fails if the operator has given another command in the meantime.
-            self.checkpoint().await?;
-            return self.importer.unsubscribe(bucket).await;
+            return self.end_import(bucket).await;
         }
-        let after = Bytes::from(self.progress.after.clone());
-        let query = OriginQuery { after, max: PAGE_KEYS, ..OriginQuery::default() };
-        let page = self.importer.origin_of(bucket)?.list(&query).await?;
-        let page = self.importer.catalog.compare_with_origin(bucket, page).await?;
-        let page = page.ok_or_else(|| ImportError::Conflict("the import has ended".to_owned()))?;
-        if self.progress.error.take().is_some() {
+        let is_first_page = self.progress.cursor.token().is_none();
+        if is_first_page {
+            // An older release stores a key instead of a cursor, and may have skipped earlier keys.
+            self.progress.rewind();
+        }
+        let Progress { cursor, after, .. } = &self.progress;
+        let page = match self.importer.examine_page(bucket, cursor, after).await {
+            // The token may have expired, so only a new pass can succeed.
+            Err(ImportError::Origin(
+                error @ (RemoteError::Malformed(_) | RemoteError::Rejected { status: 400, .. }),
+            )) if !is_first_page => {
+                let Progress { current, after, .. } = &mut self.progress;
+                current.fail(after.as_bytes(), &format!("cannot list the following keys: {error}"));
+                return self.end_pass().await;
+            }
+            page => page?,
+        };
+        let was_unsorted = self.progress.is_unsorted;
+        self.progress.is_unsorted |= page.is_unsorted;
+        if self.progress.error.take().is_some() || self.progress.is_unsorted != was_unsorted {
             self.checkpoint().await?;
         }
-        let (mut missing, mut missing_bytes, mut next) = (Vec::new(), 0_u64, page.next);
-        for (key, object, state) in page.objects {
-            let pass = &mut self.progress.current;
+        self.importer.release_settled(bucket, &page).await?;
+        self.progress.current = self.settle(bucket, page.objects).await?;
+        let Some(next) = page.next else { return self.end_pass().await };
+        (self.progress.cursor, self.progress.after) = (next, page.last_key);
+        self.checkpoint_if_due().await
+    }
+
+    /// Copies the missing objects of a page, and returns the findings of the pass including that page.
+    /// They are stored only together with the cursor, because an interrupted page is examined again.
+    async fn settle(
+        &mut self,
+        bucket: &BucketRecord,
+        objects: Vec<(Bytes, OriginObject, ImportState)>,
+    ) -> Result<PassCounts, ImportError> {
+        let (mut pass, count) = (self.progress.current.clone(), objects.len());
+        let (mut missing, mut missing_bytes) = (Vec::new(), 0_u64);
+        for (index, (key, object, state)) in objects.into_iter().enumerate() {
             (pass.objects, pass.bytes) = (pass.objects + 1, pass.bytes.saturating_add(object.size));
             match state {
                 ImportState::Settled => {}
                 ImportState::Missing => {
                     missing_bytes = missing_bytes.saturating_add(object.size);
-                    missing.push((key.clone(), object.size));
+                    missing.push((key, object.size));
                 }
                 ImportState::NewerInOrigin => {
                     pass.newer_in_origin += 1;
@@ -213,20 +239,16 @@ impl Scan {
                 }
             }
             let is_large = missing.len() >= CONCURRENT_COPIES && missing_bytes >= BATCH_BYTES;
-            if is_large || missing.len() >= BATCH_OBJECTS {
-                next = Some(key);
-                break;
+            if is_large || missing.len() >= BATCH_OBJECTS || index + 1 == count {
+                self.checkpoint_if_due().await?;
+                for (key, size, result) in self.copy_all(bucket, std::mem::take(&mut missing)).await
+                {
+                    self.count(&mut pass, (&key, size), result);
+                }
+                missing_bytes = 0;
             }
         }
-        for (key, size, result) in self.copy_all(bucket, missing).await {
-            self.count(&key, size, result);
-        }
-        let Some(next) = next else { return self.end_pass().await };
-        self.progress.after = String::from_utf8_lossy(&next).into_owned();
-        if self.importer.clock().monotonic().since(self.last_checkpoint) >= CHECKPOINT_INTERVAL {
-            self.checkpoint().await?;
-        }
-        Ok(())
+        Ok(pass)
     }
 
     async fn copy_all(
@@ -279,12 +301,17 @@ impl Scan {
         cost(head.await.map_or(listed_size, |object| object.map_or(0, |object| object.size)))
     }
 
-    fn count(&mut self, key: &[u8], size: u64, result: Result<CopyOutcome, ImportError>) {
+    fn count(
+        &mut self,
+        pass: &mut PassCounts,
+        (key, size): (&[u8], u64),
+        result: Result<CopyOutcome, ImportError>,
+    ) {
         let progress = &mut self.progress;
         let reason = match result {
             Ok(CopyOutcome::Superseded) => return,
             Ok(CopyOutcome::Copied) => {
-                progress.current.copied += 1;
+                pass.copied += 1;
                 progress.copied_objects += 1;
                 progress.copied_bytes = progress.copied_bytes.saturating_add(size);
                 return;
@@ -292,17 +319,15 @@ impl Scan {
             Ok(CopyOutcome::Absent) => "the origin lists the key but has no such object".to_owned(),
             Err(error) => error.to_string(),
         };
-        progress.current.failed += 1;
-        progress.current.describe(key, &reason);
+        pass.fail(key, &reason);
     }
 
     async fn end_pass(&mut self) -> Result<(), ImportError> {
         let progress = &mut self.progress;
-        let pass = std::mem::take(&mut progress.current);
+        let pass = progress.rewind();
         let (has_copied, is_first) =
             (pass.copied > 0 && pass.unresolved() == 0, progress.passes == 0);
         (progress.passes, progress.last) = (progress.passes + 1, Some(pass));
-        progress.after.clear();
         if progress.is_clean() && !progress.options.manual_finish {
             progress.outcome = Some((ImportPhase::Finished, self.importer.clock().wall()));
             return Ok(());
@@ -315,6 +340,22 @@ impl Scan {
         Ok(())
     }
 
+    async fn end_import(&mut self, bucket: &BucketRecord) -> Result<(), ImportError> {
+        // The checkpoint fails if the operator has given another command in the meantime.
+        self.checkpoint().await?;
+        match self.progress.outcome {
+            Some(_) => self.importer.unsubscribe(bucket).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn checkpoint_if_due(&mut self) -> Result<(), ImportError> {
+        if self.importer.clock().monotonic().since(self.last_checkpoint) >= CHECKPOINT_INTERVAL {
+            self.checkpoint().await?;
+        }
+        Ok(())
+    }
+
     /// Stores the progress, unless the operator has changed the import since this scan started.
     async fn checkpoint(&mut self) -> Result<(), ImportError> {
         let own = &self.progress;
@@ -322,11 +363,14 @@ impl Scan {
             if stored.generation != own.generation {
                 return Err(ImportError::Conflict("the operator changed the import".to_owned()));
             }
-            // Another node's scan may already have decided the outcome.
-            *stored = Progress { outcome: stored.outcome.or(own.outcome), ..own.clone() };
-            Ok(())
+            // Another node's scan may already have decided the outcome. A key that a client has read
+            // since the last page needs another pass.
+            let unlisted = std::mem::take(&mut stored.unlisted);
+            let outcome = stored.outcome.or_else(|| own.outcome.filter(|_| unlisted.is_empty()));
+            *stored = Progress { unlisted, outcome, ..own.clone() };
+            Ok(outcome)
         };
-        self.importer.change_progress(self.bucket, store).await?;
+        self.progress.outcome = self.importer.change_progress(self.bucket, store).await?;
         self.last_checkpoint = self.importer.clock().monotonic();
         Ok(())
     }

@@ -7,6 +7,7 @@
 
 mod backfill;
 pub mod exact;
+mod listing_cursor;
 mod metrics;
 mod plain;
 mod replicator;
@@ -15,6 +16,7 @@ mod status;
 mod verification;
 
 pub use backfill::{BackfillProgress, backfill_worker};
+pub(crate) use listing_cursor::ListingCursor;
 pub use replicator::Replicator;
 pub use reports::{
     ReplicaComparison, ReplicaDifference, ReplicaMismatch, ReplicaVerification, ReplicationMode,

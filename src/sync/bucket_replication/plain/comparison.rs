@@ -2,7 +2,8 @@
 //!
 //! The comparison merges both listings and holds one page of each. A key whose size or ETag differs
 //! is only a suspect: it is read again on both sides, so that neither a concurrent write nor a
-//! destination that computes other ETags causes a false report.
+//! destination that computes other ETags causes a false report. The same holds for a key that the
+//! destination lists out of byte order or not at all.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -10,7 +11,9 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
+use quorate_base::env::mutation::has_bug;
 
+use crate::bucket_replication::ListingCursor;
 use crate::bucket_replication::backfill::common_prefix;
 use crate::bucket_replication::reports::{ReplicaComparison, ReplicaDifference, ReplicaMismatch};
 use quorate_base::types::Key;
@@ -49,9 +52,21 @@ struct LocalListing {
 #[derive(Default)]
 struct RemoteListing {
     objects: VecDeque<RemoteObject>,
-    continuation: Option<String>,
+    cursor: ListingCursor,
+    /// The greatest key of the destination that the merge has passed.
     last_key: String,
     has_ended: bool,
+}
+
+impl RemoteListing {
+    /// Advances the merge to `key`, and returns whether the merge was already beyond that key.
+    fn pass(&mut self, key: &str) -> bool {
+        let is_late = key <= self.last_key.as_str();
+        if !is_late {
+            key.clone_into(&mut self.last_key);
+        }
+        is_late && !has_bug("destination-assumed-sorted")
+    }
 }
 
 struct Comparer<'a> {
@@ -83,6 +98,7 @@ pub(in crate::bucket_replication) async fn compare(
         };
         let ours = if order.is_le() { local.objects.pop_front() } else { None };
         let theirs = if order.is_ge() { remote.objects.pop_front() } else { None };
+        let is_late = theirs.as_ref().is_some_and(|it| remote.pass(&it.key));
         match (ours, theirs) {
             (Some(ours), theirs) if comparer.rule(&ours.key, &ours.settings.tags).is_some() => {
                 result.source_objects += 1;
@@ -92,10 +108,14 @@ pub(in crate::bucket_replication) async fn compare(
                 }
             }
             (None, Some(theirs)) => {
-                let key = Key::new(theirs.key).ok();
-                let key = key.filter(|key| comparer.rule(key, &Tags::default()).is_some());
-                result.destination_objects += u64::from(key.is_some());
-                suspects.extend(key);
+                let Ok(key) = Key::new(theirs.key) else { continue };
+                // The merge has already treated a local object with this key as a suspect.
+                let passed = if is_late { comparer.current(&key).await? } else { None };
+                let tags = passed.as_ref().map(|it| it.settings.tags.clone()).unwrap_or_default();
+                if comparer.rule(&key, &tags).is_some() {
+                    result.destination_objects += 1;
+                    suspects.extend(passed.is_none().then_some(key));
+                }
             }
             _ => {}
         }
@@ -132,18 +152,13 @@ impl Comparer<'_> {
                 return Ok(());
             }
             let prefix = common_prefix(self.subscription);
-            let continuation = listing.continuation.as_deref();
+            let continuation = listing.cursor.token();
             let query = ListQuery { prefix, continuation, ..ListQuery::default() };
             let page = self.client.list_objects(query).boxed().await?;
-            for object in &page.objects {
-                if object.key <= listing.last_key {
-                    return Err(RemoteError::Malformed("the listing is not sorted".to_owned()));
-                }
-                listing.last_key.clone_from(&object.key);
-            }
+
             listing.objects = page.objects.into();
             listing.has_ended = page.next.is_none();
-            listing.continuation = page.next;
+            listing.cursor = listing.cursor.follow(page.next)?.unwrap_or_default();
         }
         Err(RemoteError::Malformed("the listing does not end".to_owned()))
     }

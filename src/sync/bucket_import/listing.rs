@@ -1,0 +1,171 @@
+//! Sorted pages of the origin's keys, for the listings of clients.
+//!
+//! A client continues after a key. That position has a meaning only in an origin that lists in byte
+//! order. Any other origin is read from the start for each page, and only the first keys are kept.
+
+use bytes::Bytes;
+
+use quorate_base::env::mutation::has_bug;
+use quorate_catalog::{OriginEntry, OriginObject, OriginPage, OriginQuery};
+use quorate_network::client::s3::{ListQuery, ObjectPage, RemoteObject};
+
+use super::error::ImportError;
+use super::remote::{RemoteOrigin, is_unstorable_name, malformed};
+
+/// Maximum number of the origin's pages that are read for one page of a client.
+const PAGES_MAX: usize = 100;
+/// Number of pages whose order is checked before an import starts.
+const SAMPLED_PAGES: usize = 5;
+/// Number of entries in a full page.
+const PAGE_ENTRIES: usize = 1000;
+
+fn text(bytes: &Bytes) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+pub(super) fn entry_of(object: RemoteObject) -> OriginEntry {
+    let RemoteObject { key, size, etag, last_modified, .. } = object;
+    OriginEntry {
+        position: key.into(),
+        object: Some(OriginObject::listed(size, etag, last_modified)),
+    }
+}
+
+/// Sorts `entries`, and keeps the first entry of each position.
+pub(super) fn sort_entries(entries: &mut Vec<OriginEntry>) {
+    entries.sort_by(|one, other| one.position.cmp(&other.position));
+    entries.dedup_by(|one, other| one.position == other.position);
+}
+
+/// Returns whether `page` is in byte order and has no object before the key `after`.
+pub(super) fn is_in_order(page: &ObjectPage, after: &str) -> bool {
+    let keys = page.objects.iter().map(|object| object.key.as_str());
+    std::iter::once(after).chain(keys).is_sorted() && page.common_prefixes.is_sorted()
+}
+
+/// Replaces an entry by its common prefix, if it has one.
+fn grouped(entry: OriginEntry, query: &OriginQuery) -> OriginEntry {
+    let end = query.delimiter.as_ref().filter(|it| !it.is_empty()).and_then(|delimiter| {
+        let rest = entry.position.get(query.prefix.len()..)?;
+        let index = rest.windows(delimiter.len()).position(|it| it == &delimiter[..])?;
+        Some(query.prefix.len() + index + delimiter.len())
+    });
+    let Some(end) = end else { return entry };
+    OriginEntry { position: entry.position.slice(..end), object: None }
+}
+
+/// Returns the entries of `page` that `query` selects, in order.
+fn entries_of(page: ObjectPage, query: &OriginQuery) -> Vec<OriginEntry> {
+    let prefix = |prefix: String| OriginEntry { position: prefix.into(), object: None };
+    let is_selected = |OriginEntry { position, object }: &OriginEntry| {
+        // A common prefix is listed if the listing starts inside it.
+        let contains_start = object.is_none() && query.after.starts_with(position);
+        (*position > query.after || contains_start) && position.starts_with(&query.prefix)
+    };
+    let all =
+        page.objects.into_iter().map(entry_of).chain(page.common_prefixes.into_iter().map(prefix));
+    let mut entries: Vec<_> = all.filter(is_selected).map(|it| grouped(it, query)).collect();
+    entries.retain(|entry| entry.position != query.after);
+    sort_entries(&mut entries);
+    entries
+}
+
+impl RemoteOrigin {
+    /// Returns whether the origin's product or its first pages show that it does not list in byte
+    /// order.
+    pub(super) async fn appears_unsorted(&self) -> Result<bool, ImportError> {
+        if self.is_product("SeaweedFS").await {
+            return Ok(true);
+        }
+        let (mut token, mut last) = (None, String::new());
+        for _ in 0..SAMPLED_PAGES {
+            let request = ListQuery { continuation: token.as_deref(), ..ListQuery::default() };
+            let mut page = self.0.list_objects(request).await?;
+            if !is_in_order(&page, &last) {
+                return Ok(true);
+            }
+            last = page.objects.pop().map_or(last, |object| object.key);
+            let Some(next) = page.next else { break };
+            token = Some(next);
+        }
+        Ok(false)
+    }
+
+    /// Lists one page of an origin that has listed in byte order so far.
+    pub(super) async fn list(&self, query: &OriginQuery) -> Result<OriginPage, ImportError> {
+        let is_inside = query.after.starts_with(&query.prefix);
+        if !is_inside && query.after > query.prefix {
+            return Ok(OriginPage::default());
+        }
+        let (prefix, delimiter) = (text(&query.prefix), query.delimiter.as_ref().map(text));
+        // MinIO rejects a start that is outside the prefix.
+        let after = Some(text(&query.after)).filter(|after| is_inside && !after.is_empty());
+        let mut continuation = None;
+        for _ in 0..PAGES_MAX {
+            let request = ListQuery {
+                prefix: &prefix,
+                delimiter: delimiter.as_deref(),
+                start_after: after.as_deref(),
+                continuation: continuation.as_deref(),
+                // The origin may repeat the common prefix after which the listing starts.
+                max_keys: Some(query.max.saturating_add(1).min(PAGE_ENTRIES)),
+            };
+            let mut page = self.page(request).await?;
+            if !is_in_order(&page, after.as_deref().unwrap_or_default())
+                && !has_bug("origin-listing-assumed-sorted")
+            {
+                return self.list_unsorted(query).await;
+            }
+            continuation = page.next.take();
+            let entries = entries_of(page, query);
+            let last = entries.last().map(|entry| entry.position.clone());
+            if continuation.is_none() || last.is_some() {
+                return Ok(OriginPage { entries, end: continuation.and(last) });
+            }
+        }
+        Err(malformed("the listing does not advance"))
+    }
+
+    /// Lists one page of an origin that lists in any order.
+    pub(super) async fn list_unsorted(
+        &self,
+        query: &OriginQuery,
+    ) -> Result<OriginPage, ImportError> {
+        let requested = text(&query.prefix);
+        let directory = requested.trim_end_matches(|character| character != '/');
+        let delimiter = query.delimiter.as_ref().filter(|it| **it == "/").map(|_| "/");
+        let (mut prefix, mut token, mut found) = (requested.as_str(), None, OriginPage::default());
+        for _ in 0..PAGES_MAX {
+            let (continuation, max_keys) = (token.as_deref(), Some(PAGE_ENTRIES));
+            let request =
+                ListQuery { prefix, delimiter, continuation, max_keys, start_after: None };
+            let mut page = self.page(request).await?;
+            token = page.next.take();
+            if token.is_some() && prefix != directory {
+                // SeaweedFS skips keys when it continues under a prefix that ends inside a name.
+                (prefix, token) = (directory, None);
+                continue;
+            }
+            found.entries.extend(entries_of(page, query));
+            sort_entries(&mut found.entries);
+            if found.entries.len() > query.max.saturating_add(1) {
+                found.entries.truncate(query.max + 1);
+                found.end = found.entries.last().map(|entry| entry.position.clone());
+            }
+            if token.is_none() {
+                return Ok(found);
+            }
+        }
+        let reason = "its origin does not sort its keys, so a listing of this size is available \
+                      only after the objects have been copied";
+        Err(ImportError::Unavailable(reason.to_owned()))
+    }
+
+    async fn page(&self, request: ListQuery<'_>) -> Result<ObjectPage, ImportError> {
+        let is_first = request.start_after.or(request.continuation).is_none();
+        match self.0.list_objects(request).await {
+            Err(error) if is_first && is_unstorable_name(&error) => Ok(ObjectPage::default()),
+            result => Ok(result?),
+        }
+    }
+}
