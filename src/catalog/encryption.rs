@@ -152,6 +152,17 @@ impl Encryption {
         Ok(Self { kms, ..self })
     }
 
+    /// Records the KMS key of a replica's original, so that a restore can use that key again.
+    pub(super) fn with_original_key(mut self, name: &KeyName, attributes: &KmsAttributes) -> Self {
+        self.kms.get_or_insert_default().original = Some((name.clone(), attributes.clone()));
+        self
+    }
+
+    /// Returns the KMS key and the attributes of the original, if this replica uses another key.
+    pub(super) fn original_key(&self) -> Option<(KeyName, KmsAttributes)> {
+        self.kms.as_ref()?.original.clone()
+    }
+
     /// Returns the SSE-KMS attributes, if the writer set any.
     #[must_use]
     pub fn kms_attributes(&self) -> Option<&KmsAttributes> {

@@ -59,12 +59,15 @@ pub struct KmsAttributes {
 }
 
 /// [`KmsAttributes`] in their stored form.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct BoundAttributes {
     #[serde(rename = "a")]
     pub(super) attributes: KmsAttributes,
     #[serde(rename = "m", default, skip_serializing_if = "Option::is_none")]
     context_mac: Option<Bytes>,
+    /// The key and the attributes of a replica's original, if the replica uses another key.
+    #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
+    pub(super) original: Option<(KeyName, KmsAttributes)>,
 }
 
 fn context_mac(attributes: &KmsAttributes, key: &ObjectKey) -> Result<Option<Bytes>, CatalogError> {
@@ -75,7 +78,7 @@ fn context_mac(attributes: &KmsAttributes, key: &ObjectKey) -> Result<Option<Byt
 impl BoundAttributes {
     /// Binds the attributes to the object that has this key.
     pub(super) fn bind(attributes: KmsAttributes, key: &ObjectKey) -> Result<Self, CatalogError> {
-        Ok(Self { context_mac: context_mac(&attributes, key)?, attributes })
+        Ok(Self { context_mac: context_mac(&attributes, key)?, attributes, original: None })
     }
 
     /// Checks that the context is the one that was bound to this key.

@@ -5,14 +5,22 @@
 //!    has not resolved.
 //! 2. An import is idempotent, so an interrupted import is completed by running it again.
 //! 3. An import never replaces a generation of an encryption key or a root credential.
+//! 4. An import never starts replication to a target. That target may be the backup from which the
+//!    objects are about to be restored.
 
 use serde::{Deserialize, Serialize};
+
+use quorate_base::env::mutation::has_bug;
 
 use super::entries::{CredentialEntry, Entry, RowVersion, StoredEntry};
 use super::error::RegistryError;
 use super::identities::is_account_row;
 use super::service::Registry;
-use super::settings::Placement;
+use super::settings::{Placement, Purpose, SubscriptionRules};
+
+/// The note for a bucket whose replication rules an import disables.
+const REPLICATION_DISABLED: &str =
+    "replication rules are disabled; enable them after the objects are restored and verified";
 
 /// The treatment of entries that exist in the cluster with another value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +58,8 @@ pub struct RestoredEntry {
     pub entry: String,
     /// The effect.
     pub action: RestoreAction,
-    /// The reason why the entry is kept regardless of the request; empty otherwise.
+    /// The reason why the entry is kept regardless of the request, or differs from the export after
+    /// the import; empty otherwise.
     pub reason: String,
 }
 
@@ -92,6 +101,29 @@ fn reason_to_keep(stored: &StoredEntry, entry: &Entry) -> Option<&'static str> {
     }
 }
 
+/// Disables the replication rules for each target to which the stored bucket does not replicate.
+/// Returns whether that changed a rule.
+fn disable_new_replication(stored: &StoredEntry, entry: &mut Entry) -> bool {
+    let Entry::Bucket(bucket) = entry else { return false };
+    let is_active = |target: &str| {
+        let Some(Entry::Bucket(ours)) = &stored.entry else { return false };
+        let subscription = ours.settings.subscriptions.find(Purpose::Replication, target);
+        subscription.is_some_and(|it| it.replication_rules().iter().any(|rule| rule.enabled))
+    };
+    let (mut wanted, mut has_changed) = (Vec::new(), false);
+    for subscription in bucket.settings.subscriptions.of(Purpose::Replication) {
+        let mut rules = subscription.replication_rules().to_vec();
+        if !is_active(&subscription.target) && !has_bug("restore-replicates-to-backup") {
+            for rule in &mut rules {
+                has_changed |= std::mem::take(&mut rule.enabled);
+            }
+        }
+        wanted.push((subscription.target.clone(), SubscriptionRules::Replication(rules)));
+    }
+    bucket.settings.subscriptions.replace(Purpose::Replication, wanted);
+    has_changed
+}
+
 /// Gives restored identities a revision after the current one, and revokes the account's sessions.
 /// An earlier revision would make revoked sessions valid again.
 fn continue_revisions(current: &CredentialEntry, restored: &mut CredentialEntry) -> Option<()> {
@@ -117,6 +149,7 @@ impl Registry {
             let (key, mut reason) = (entry.key(), "");
             let stored = self.entry(&key);
             self.adapt(&stored, &mut entry);
+            let is_disabled = disable_new_replication(&stored, &mut entry);
             let action = match (reason_to_keep(&stored, &entry), on_conflict) {
                 _ if stored.entry.as_ref().is_some_and(|it| it.is_equivalent(&entry)) => {
                     RestoreAction::Unchanged
@@ -133,11 +166,14 @@ impl Registry {
                 (None, OnConflict::Keep) => RestoreAction::Keep,
                 (None, OnConflict::Overwrite) => RestoreAction::Overwrite,
             };
-            let reason = reason.to_owned();
-            plan.entries.push(RestoredEntry { entry: key.to_string(), action, reason });
             if matches!(action, RestoreAction::Create | RestoreAction::Overwrite) {
                 plan.writes.push((stored.version, entry));
+                if is_disabled {
+                    reason = REPLICATION_DISABLED;
+                }
             }
+            let reason = reason.to_owned();
+            plan.entries.push(RestoredEntry { entry: key.to_string(), action, reason });
         }
         plan
     }

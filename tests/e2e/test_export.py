@@ -1,4 +1,4 @@
-"""`quorate cluster export` and `import`, and the backup procedure of the manual that uses them."""
+"""`quorate cluster export` and `import`."""
 
 import json
 import shutil
@@ -85,7 +85,7 @@ def export(source, tmp_path_factory):
     return folder / "export.json", flags
 
 
-def test_the_manuals_backup_restores_into_a_cluster_with_another_secret(source, export, new_cluster, tmp_path):
+def test_an_export_and_files_restore_into_a_cluster_with_another_secret(source, export, new_cluster, tmp_path):
     if not shutil.which("rclone"):
         pytest.skip("rclone is not installed")
     (file, flags), fresh, key = export, new_cluster(1).nodes[0], source.cluster.key

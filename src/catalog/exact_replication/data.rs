@@ -1,6 +1,7 @@
 //! Storage of a replica's data, which the receiver encrypts with its own keys.
 
 use bytes::Bytes;
+use quorate_base::env::mutation::has_bug;
 
 use crate::body::BodySource;
 use crate::encryption::{Encryption, NewEncryption};
@@ -12,7 +13,7 @@ use crate::rows::BodyLocation;
 use quorate_base::causality::HybridTime;
 use quorate_base::types::{Key, UploadId};
 use quorate_registry::KeyName;
-use quorate_registry::settings::{DefaultKey, StorageClass};
+use quorate_registry::settings::{DefaultKey, Purpose, StorageClass, Subscription};
 
 use super::admission::ReplicaSender;
 use super::change::{ReplicaChange, ReplicaError, SourceEncryption, SourceObject};
@@ -101,15 +102,17 @@ impl ReplicaReceiver<'_> {
         }
     }
 
-    /// Creates the data key of a replica. A site keeps the encryption of the original. For bucket
-    /// replication, the destination's default takes precedence, and the sender cannot select a key.
+    /// Creates the data key of a replica. A replica that cannot use the KMS key of its original
+    /// remembers that key.
     pub(super) async fn encryption_for(
         &self,
         key: &Key,
         object: &SourceObject,
     ) -> Result<Option<Box<Encryption>>, CatalogError> {
         let is_site = matches!(self.sender, ReplicaSender::Site(_));
-        let rule = self.bucket.settings.encryption.as_ref().filter(|_| !is_site);
+        let keeps_original =
+            is_site || (self.is_being_restored() && object.encryption != SourceEncryption::Plain);
+        let rule = self.bucket.settings.encryption.as_ref().filter(|_| !keeps_original);
         let none = KmsAttributes::default;
         let (requested, attributes) = match (&object.encryption, rule.map(|rule| &rule.under)) {
             (SourceEncryption::Customer(_), _) => return Ok(None),
@@ -118,25 +121,54 @@ impl ReplicaReceiver<'_> {
                 let id = id.as_deref().filter(|id| !is_managed_key_id(id));
                 (NewEncryption::Named(id.and_then(key_name_of_id)), attributes)
             }
-            (SourceEncryption::Named(name, attributes), None) if is_site => {
-                let name = Some(name.clone()).filter(|name| *name != KeyName::usual());
-                (NewEncryption::Named(name), attributes.clone())
+            (SourceEncryption::Named(name, attributes), None) => {
+                if let Some(encryption) = self.with_same_key(key, name).await? {
+                    return Ok(Some(Box::new(encryption.with_kms_attributes(attributes.clone())?)));
+                }
+                // Each cluster has its own keys. An object must not stay behind for lack of one.
+                (NewEncryption::Named(None), KmsAttributes { key_id: None, ..attributes.clone() })
             }
-            (SourceEncryption::Named(..), None) => (NewEncryption::Named(None), none()),
             (SourceEncryption::Plain, None) if !self.catalog.registry.encrypts_all() => {
                 return Ok(None);
             }
             _ => (NewEncryption::Cluster, none()),
         };
-        let encryption = match self.catalog.new_encryption(self.bucket, key, &requested).await {
-            // Each site has its own keys. An object must not stay behind for lack of one.
-            Err(CatalogError::Encryption(EncryptionError::NoSuchKey { .. })) if is_site => {
-                let default = NewEncryption::Named(None);
-                let encryption = self.catalog.new_encryption(self.bucket, key, &default).await?;
-                encryption.with_kms_attributes(KmsAttributes { key_id: None, ..attributes })?
+        let encryption = self.catalog.new_encryption(self.bucket, key, &requested).await?;
+        let encryption = encryption.with_kms_attributes(attributes)?;
+        Ok(Some(Box::new(match &object.encryption {
+            SourceEncryption::Named(name, attributes) if !has_bug("replica-forgets-key-name") => {
+                encryption.with_original_key(name, attributes)
             }
-            encryption => encryption?.with_kms_attributes(attributes)?,
-        };
-        Ok(Some(Box::new(encryption)))
+            _ => encryption,
+        })))
+    }
+
+    /// Creates a data key under the key `name`, or returns `None` if this cluster has no such key.
+    /// Only sites and restores use Vault, whose policy may deny the names of an unrelated cluster.
+    async fn with_same_key(
+        &self,
+        key: &Key,
+        name: &KeyName,
+        
+    ) -> Result<Option<Encryption>, CatalogError> {
+        let may_use_vault = matches!(self.sender, ReplicaSender::Site(_)) || self.is_being_restored();
+let named = Some(name.clone()).filter(|name| *name != KeyName::usual());
+        if named.is_some() && !may_use_vault && self.catalog.registry.newest_key(name).is_none() {
+            return Ok(None);
+        }
+        match self.catalog.new_encryption(self.bucket, key, &NewEncryption::Named(named)).await {
+            Err(CatalogError::Encryption(EncryptionError::NoSuchKey { .. })) => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// Returns whether the bucket has only disabled replication rules, as after the import of an
+    /// export. The replicas that it receives are then its own objects, which keep their encryption.
+    fn is_being_restored(&self) -> bool {
+        let subscriptions = self.bucket.settings.subscriptions.of(Purpose::Replication);
+        let mut rules = subscriptions.flat_map(Subscription::replication_rules).peekable();
+        rules.peek().is_some()
+            && rules.all(|rule| !rule.enabled)
+            && !has_bug("restore-uses-default-key")
     }
 }

@@ -3,5 +3,6 @@
 
 mod buckets;
 mod convergence;
+mod restore;
 mod rules;
 mod sites;
