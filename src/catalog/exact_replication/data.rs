@@ -149,10 +149,10 @@ impl ReplicaReceiver<'_> {
         &self,
         key: &Key,
         name: &KeyName,
-        
     ) -> Result<Option<Encryption>, CatalogError> {
-        let may_use_vault = matches!(self.sender, ReplicaSender::Site(_)) || self.is_being_restored();
-let named = Some(name.clone()).filter(|name| *name != KeyName::usual());
+        let may_use_vault =
+            matches!(self.sender, ReplicaSender::Site(_)) || self.is_being_restored();
+        let named = Some(name.clone()).filter(|name| *name != KeyName::usual());
         if named.is_some() && !may_use_vault && self.catalog.registry.newest_key(name).is_none() {
             return Ok(None);
         }

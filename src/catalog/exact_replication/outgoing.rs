@@ -207,6 +207,9 @@ fn deleted_in(row: &impl OutboxRow) -> Option<Stamps> {
 
 fn source_encryption(encryption: Option<&Encryption>, bucket: &BucketRecord) -> SourceEncryption {
     let Some(encryption) = encryption else { return SourceEncryption::Plain };
+    if let Some((name, attributes)) = encryption.original_key() {
+        return SourceEncryption::Named(name, attributes);
+    }
     match &encryption.kept_by {
         MasterKeyRef::Cluster { .. } => SourceEncryption::Cluster,
         MasterKeyRef::Named { name, .. } | MasterKeyRef::Outer { name, .. } => {
