@@ -16,7 +16,6 @@ use quorate_registry::{BucketRecord, RegistryError};
 use super::error::ImportError;
 use super::importer::{Importer, running_import};
 use super::progress::{ImportOptions, ImportPhase, ImportStatus, Progress};
-use crate::bucket_replication::ListingCursor;
 
 /// Time for which a cancellation searches for objects that have not been copied.
 const LOSS_SEARCH: Duration = Duration::from_secs(8);
@@ -81,7 +80,7 @@ impl Importer {
         let hidden = "MinIO does not list a key such as 'report/page' while the object 'report' \
                       exists; if you have such keys, use --manual-finish and read each of them \
                       through this cluster before you finish the import";
-        let warnings = [(is_versioned, warning), (origin.is_product("MinIO").await, hidden)];
+        let warnings = [(is_versioned, warning), (origin.is_product(&["MinIO"]).await, hidden)];
         Ok(warnings.into_iter().filter(|it| it.0).map(|it| it.1.to_owned()).collect())
     }
 
@@ -181,9 +180,10 @@ impl Importer {
         bucket: &BucketRecord,
         loss: &mut ImportLoss,
     ) -> Result<(), ImportError> {
-        let (mut cursor, mut last_key) = (ListingCursor::default(), String::new());
+        // The search is as thorough as a comparison, which follows the first pass.
+        let mut position = Progress { passes: 1, ..Progress::default() };
         loop {
-            let page = self.examine_page(bucket, &cursor, &last_key).await?;
+            let page = self.examine_page(bucket, &position).await?;
             for (key, object, _) in page.objects.iter().filter(|it| it.2 != ImportState::Settled) {
                 loss.objects += 1;
                 loss.bytes = loss.bytes.saturating_add(object.size);
@@ -195,7 +195,7 @@ impl Importer {
                 loss.complete = true;
                 return Ok(());
             };
-            (cursor, last_key) = (next, page.last_key);
+            (position.cursor, position.after) = (next, page.last_key);
         }
     }
 

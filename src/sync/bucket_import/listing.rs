@@ -74,7 +74,7 @@ impl RemoteOrigin {
     /// Returns whether the origin's product or its first pages show that it does not list in byte
     /// order.
     pub(super) async fn appears_unsorted(&self) -> Result<bool, ImportError> {
-        if self.is_product("SeaweedFS").await {
+        if self.is_product(&["SeaweedFS"]).await {
             return Ok(true);
         }
         let (mut token, mut last) = (None, String::new());

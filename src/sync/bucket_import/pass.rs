@@ -19,7 +19,7 @@ use quorate_registry::BucketRecord;
 use super::error::ImportError;
 use super::importer::Importer;
 use super::listing::{entry_of, is_in_order, sort_entries};
-use super::progress::TEXT_CHARS_MAX;
+use super::progress::{Progress, TEXT_CHARS_MAX};
 use super::remote::RemoteOrigin;
 use crate::bucket_replication::ListingCursor;
 
@@ -41,15 +41,14 @@ pub(super) struct PassPage {
 }
 
 impl Importer {
-    /// Reads the page at `cursor`, and compares it with the bucket. The previous page ended with
-    /// `last_key`.
+    /// Reads the next page of the pass that `position` describes, and compares it with the bucket.
     pub(super) async fn examine_page(
         &self,
         bucket: &BucketRecord,
-        cursor: &ListingCursor,
-        last_key: &str,
+        position: &Progress,
     ) -> Result<PassPage, ImportError> {
         let origin = self.origin_of(bucket)?;
+        let (cursor, last_key) = (&position.cursor, position.after.as_str());
         let (continuation, max_keys) = (cursor.token(), Some(PAGE_KEYS));
         let request = ListQuery { continuation, max_keys, ..ListQuery::default() };
         let mut page = origin.0.list_objects(request).await?;
@@ -62,7 +61,10 @@ impl Importer {
         let last_key = page.objects.last().map_or(last_key, |object| &object.key);
         let last_key = last_key.chars().take(TEXT_CHARS_MAX).collect();
         let mut entries: Vec<_> = page.objects.into_iter().map(entry_of).collect();
-        if is_unsorted && !has_bug("import-skips-directory-objects") {
+        // A proxy can hide the product, so a comparison omits the lookups only for known stores.
+        let has_directories = is_unsorted
+            || (position.passes > 0 && !origin.is_product(&["AmazonS3", "MinIO"]).await);
+        if has_directories && !has_bug("import-skips-directory-objects") {
             Box::pin(add_directory_objects(&origin, &mut entries)).await?;
         }
         if next.is_none() {

@@ -142,6 +142,8 @@ pub(super) struct Progress {
     pub(super) current: PassCounts,
     /// The latest complete pass.
     pub(super) last: Option<PassCounts>,
+    /// Whether that pass followed the cursor. The pass of an older release may have skipped keys.
+    pub(super) last_used_cursor: bool,
     pub(super) copied_objects: u64,
     pub(super) copied_bytes: u64,
     /// The reason why the scan cannot continue.
@@ -155,13 +157,14 @@ impl Progress {
     /// Returns whether the latest complete pass was a comparison that found every key settled.
     pub(super) fn is_clean(&self) -> bool {
         self.passes >= 2
+            && self.last_used_cursor
             && self.unlisted.is_empty()
             && self.last.as_ref().is_some_and(|it| it.copied + it.unresolved() == 0)
     }
 
     /// Returns whether the latest complete pass left no key vacant.
     pub(super) fn has_copied_all(&self) -> bool {
-        self.last.as_ref().is_some_and(|pass| pass.failed == 0)
+        self.last_used_cursor && self.last.as_ref().is_some_and(|pass| pass.failed == 0)
     }
 
     /// Returns to the start of the origin's listing, and returns the findings up to here.

@@ -249,12 +249,12 @@ impl RemoteOrigin {
         stream::once(opened).try_flatten().map_err(CatalogError::from).boxed()
     }
 
-    /// Returns whether the origin's `Server` header names this product.
-    pub(super) async fn is_product(&self, name: &str) -> bool {
+    /// Returns whether the origin's `Server` header names one of these products.
+    pub(super) async fn is_product(&self, names: &[&str]) -> bool {
         let headers = self.0.head_bucket().await.unwrap_or_default();
-        headers
-            .get(http::header::SERVER)
-            .is_some_and(|it| it.as_bytes().starts_with(name.as_bytes()))
+        let server =
+            headers.get(http::header::SERVER).map(HeaderValue::as_bytes).unwrap_or_default();
+        names.iter().any(|name| server.starts_with(name.as_bytes()))
     }
 
     /// Returns the object that has the name of a directory, if it has any data.
@@ -263,8 +263,10 @@ impl RemoteOrigin {
         name: &Key,
     ) -> Result<Option<OriginObject>, ImportError> {
         let head = match self.get(name, HeaderMap::new()).await {
-            // The object may exist but be unreadable. Its copy then reports the key.
-            Err(ImportError::Origin(error)) if matches!(error.status(), Some(400 | 403)) => {
+            // A credential that is limited to a directory cannot read the name of that directory.
+            Err(ImportError::Origin(error)) if error.status() == Some(403) => None,
+            // The object may need a customer key. Its copy then reports the problem.
+            Err(ImportError::Origin(error)) if error.status() == Some(400) => {
                 return Ok(Some(OriginObject::listed(0, String::new(), UnixMillis(0))));
             }
             result => result?.map(|(head, _)| head).filter(|head| head.size > 0),

@@ -192,8 +192,7 @@ impl Scan {
             // An older release stores a key instead of a cursor, and may have skipped earlier keys.
             self.progress.rewind();
         }
-        let Progress { cursor, after, .. } = &self.progress;
-        let page = match self.importer.examine_page(bucket, cursor, after).await {
+        let page = match self.importer.examine_page(bucket, &self.progress).await {
             // The token may have expired, so only a new pass can succeed.
             Err(ImportError::Origin(
                 error @ (RemoteError::Malformed(_) | RemoteError::Rejected { status: 400, .. }),
@@ -316,7 +315,11 @@ impl Scan {
                 progress.copied_bytes = progress.copied_bytes.saturating_add(size);
                 return;
             }
-            Ok(CopyOutcome::Absent) => "the origin lists the key but has no such object".to_owned(),
+            Ok(CopyOutcome::Absent) => {
+                "the origin listed or served the key but has no such object; \
+                                        if that persists, upload or delete the key in this bucket"
+                    .to_owned()
+            }
             Err(error) => error.to_string(),
         };
         pass.fail(key, &reason);
@@ -328,6 +331,7 @@ impl Scan {
         let (has_copied, is_first) =
             (pass.copied > 0 && pass.unresolved() == 0, progress.passes == 0);
         (progress.passes, progress.last) = (progress.passes + 1, Some(pass));
+        progress.last_used_cursor = true;
         if progress.is_clean() && !progress.options.manual_finish {
             progress.outcome = Some((ImportPhase::Finished, self.importer.clock().wall()));
             return Ok(());
