@@ -285,6 +285,10 @@ groups:
         for: 2m
         annotations:
           summary: "This site lacks recent buckets, identities or settings of the principal site. Run 'quorate site list'."
+      - alert: QuorateSiteRestored
+        expr: quorate_site_restored > 0
+        annotations:
+          summary: "This site was restored from an older copy and is catching up. Run 'quorate site list'."
       - alert: QuorateSiteChangesLost
         expr: quorate_site_lost_changes > 0
         annotations:

@@ -24,6 +24,7 @@ mod compat;
 mod condition;
 mod contents;
 mod delivery_state;
+mod delivery_watermarks;
 mod encoding_policy;
 mod encryption;
 mod encryption_error;

@@ -48,6 +48,8 @@ pub(super) enum CatalogRequest {
     LastKeys(super::values::LastKeysQuery),
     /// Returns the backlogs for which the node is responsible, in one bucket or in all buckets.
     Backlogs { bucket: Option<BucketId> },
+    /// Returns the time of the oldest change of each lane in the node's outbox index.
+    OldestPending,
     /// Returns up to `max` of the oldest keys in the node's outbox index.
     PendingKeys { lane: LaneId, max: usize },
     /// Reports rows with overdue changes, by table, routing key and sort key.
@@ -93,6 +95,10 @@ pub(super) enum CatalogReply {
     },
     /// The response to [`CatalogRequest::LastKeys`].
     LastKeys(quorate_cluster::tables::LastKeys),
+    /// The response to [`CatalogRequest::OldestPending`].
+    OldestPending {
+        lanes: Vec<(LaneId, UnixMillis)>,
+    },
     /// The response to [`CatalogRequest::Backlogs`].
     Backlogs {
         backlogs: Vec<SubscriptionBacklog>,

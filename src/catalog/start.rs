@@ -155,6 +155,7 @@ impl Catalog {
                 let extents = self.garbage_collector().local_references(queries).await;
                 Ok(CatalogReply::References { extents })
             }
+            CatalogRequest::OldestPending => self.oldest_pending().await,
             request @ (CatalogRequest::Backlogs { .. }
             | CatalogRequest::PendingKeys { .. }
             | CatalogRequest::OverdueRows { .. }) => self.serve_outbox_request(request).await,

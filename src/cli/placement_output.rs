@@ -12,8 +12,15 @@ use quorate_sync::sites::{
 
 use super::table::{Table, format_duration, format_time, or_dash};
 
-const fn state_name(state: CopyState) -> &'static str {
-    match state {
+/// The lag in milliseconds from which a copy is shown as behind.
+const BEHIND_MS: u64 = 15_000;
+
+/// Returns the state of a copy, which is `ready` only if the sites have just confirmed that.
+fn state_name(copy: &CopyStatus) -> &'static str {
+    let is_reported = copy.pending.and(copy.pending_to_home).and(copy.lag_ms).is_some();
+    match copy.state {
+        CopyState::Ready if !is_reported => "unknown",
+        CopyState::Ready if copy.error.is_some() || copy.lag_ms >= Some(BEHIND_MS) => "behind",
         CopyState::Filling => "filling",
         CopyState::Ready => "ready",
         CopyState::Failed => "failed",
@@ -83,7 +90,7 @@ pub(super) fn table(placements: &[BucketPlacement]) -> String {
             table.row(bucket.iter().cloned().chain(["-"; 5].map(str::to_owned)));
         }
         for copy in &it.copies {
-            let state = state_name(copy.state).to_owned();
+            let state = state_name(copy).to_owned();
             let cells = [copy.site.clone(), state, pending(copy), lag(copy), agreement(copy)];
             table.row(bucket.iter().cloned().chain(cells));
         }
@@ -98,7 +105,7 @@ pub(super) fn details(placement: &BucketPlacement) -> String {
     let mut lines =
         vec![("Home", format!("{home} (term {term})")), ("Mode", format!("{mode}{reads}"))];
     lines.extend(placement.copies.iter().map(|copy| {
-        let (site, state) = (&copy.site, state_name(copy.state));
+        let (site, state) = (&copy.site, state_name(copy));
         (
             "Copy",
             format!(

@@ -203,9 +203,11 @@ async fn add(admin: &AdminClient, args: AddArgs) -> anyhow::Result<SitesReport> 
     admin.call(endpoints::ADD_SITE, [], &AddSite { site, invitation, local }).await
 }
 
-fn registry_state(site: &SiteReport) -> String {
+fn registry_state(site: &SiteReport, report: &SitesReport) -> String {
+    let is_principal_silent = report.sites.iter().any(|it| it.principal && !it.reachable);
     match site.registry_age_seconds {
         _ if !site.reachable => "-".to_owned(),
+        Some(0..=15) if is_principal_silent => "unknown".to_owned(),
         Some(0..=15) if site.unapplied.is_empty() => "in sync".to_owned(),
         Some(age) => format!("{} behind", format_duration(age)),
         None => "not synced".to_owned(),
@@ -237,7 +239,7 @@ pub(super) fn render(report: &SitesReport) -> String {
             if site.principal { "principal" } else { "member" }.to_owned(),
             state.to_owned(),
             or_dash(site.round_trip_ms.map(|ms| format!("{ms} ms"))),
-            registry_state(site),
+            registry_state(site, report),
             site.home_buckets.to_string(),
             site.copy_buckets.to_string(),
             site.endpoints.join(", "),

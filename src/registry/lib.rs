@@ -73,7 +73,7 @@ pub use secret_box::{SecretBox, SecretDecryptionError};
 pub use secret_rotation::{EncryptedRowSet, SecretState};
 pub use service::Registry;
 pub use site_link::{DecidingSite, DeletingSite, SiteLink};
-pub use site_rows::MEMBERSHIP_DOCUMENT;
+pub use site_rows::{MEMBERSHIP_DOCUMENT, RESTORE_DOCUMENT};
 pub use targets::{
     ALLOW_ACCOUNT_PREFIX, DEFAULT_BACKLOG_LIMIT, InvalidTargetUrl, OverflowPolicy, PayloadFormat,
     Protocol, RemoteBucket, Target, TargetError, TargetKind, TargetUrl, parse_target_arn,

@@ -76,8 +76,16 @@ impl Registry {
     /// Returns the reason why this node must not authorize requests, or `None` if it may. A node is
     /// not ready if its replica has not caught up or is too stale, if it was removed from the
     /// cluster, or if it cannot decrypt any credential.
+    /// A site is also not ready while it may have been restored from an older copy.
     #[must_use]
     pub fn unready(&self) -> Option<String> {
+        self.unready_locally().or_else(|| self.site_hold().map(str::to_owned))
+    }
+
+    /// Works like [`Registry::unready`], but ignores the other sites.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn unready_locally(&self) -> Option<String> {
         let members = match self.coordinator.layout() {
             Ok(layout) if layout.member(self.coordinator.context().node).is_none() => {
                 return Some(

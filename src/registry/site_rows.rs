@@ -9,10 +9,11 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use parking_lot::{Mutex, RwLock};
 
-use quorate_cluster::tables::Outcome;
+use quorate_base::env::UnixMillis;
+use quorate_cluster::tables::{Outcome, Record};
 
 use super::credentials::generate_credential;
-use super::entries::Manifest;
+use super::entries::{Manifest, PortableRow};
 use super::error::RegistryError;
 use super::replicated_tables::{FullyReplicated, Propagation};
 use super::rows::CredentialRow;
@@ -25,6 +26,10 @@ use super::site_link::SiteLink;
 pub const MEMBERSHIP_DOCUMENT: &str = "local/sites";
 /// The ID of the row of [`MEMBERSHIP_DOCUMENT`].
 const MEMBERSHIP_ID: &str = "key:#document:local/sites";
+/// The name of the document that exists while a restored site must not serve its outdated state.
+pub const RESTORE_DOCUMENT: &str = "local/site-restore";
+/// The ID of the row of [`RESTORE_DOCUMENT`].
+const RESTORE_ID: &str = "key:#document:local/site-restore";
 /// The prefix of the rows that disable an access key at this site. The access key ID follows it.
 const DISABLED_PREFIX: &str = "key:#disabled:";
 /// The ID of the global row whose secret encrypts the session tokens of all sites.
@@ -40,6 +45,11 @@ pub(super) fn is_local_row(id: &str) -> bool {
 #[derive(Default)]
 pub(super) struct SiteIndex {
     has_sites: AtomicBool,
+    is_restored: AtomicBool,
+    /// Whether this node has finished the check for a restore that follows its start.
+    is_checked: AtomicBool,
+    /// The time of the latest change to a global credential, in Unix milliseconds.
+    credentials_changed: AtomicU64,
     has_disabled_keys: AtomicBool,
     disabled_keys: RwLock<BTreeSet<String>>,
     session_cipher: ArcSwapOption<SecretBox>,
@@ -53,7 +63,13 @@ impl SiteIndex {
     /// Updates the index from a row. `secret` is `None` if the row cannot be decrypted.
     pub(super) fn apply(&self, row: &CredentialRow, secret: Option<&str>) {
         let id = &row.access_key_id;
-        if id == MEMBERSHIP_ID {
+        let key = row.entry_key();
+        if key.is_global() && !key.is_encryption_key() {
+            self.credentials_changed.fetch_max(row.version().written().millis(), Ordering::AcqRel);
+        }
+        if id == RESTORE_ID {
+            self.is_restored.store(!row.deleted, Ordering::Release);
+        } else if id == MEMBERSHIP_ID {
             self.has_sites.store(!row.deleted, Ordering::Release);
         } else if id == SESSION_KEY_ID {
             let cipher = secret.and_then(|secret| SecretBox::new(secret.as_bytes()).ok());
@@ -102,6 +118,54 @@ impl Registry {
     #[must_use]
     pub fn has_sites(&self) -> bool {
         self.cache.sites().has_sites.load(Ordering::Acquire)
+    }
+
+    /// Returns the reason why this site's state may be older than the other sites have seen it. The
+    /// node must then neither serve that state nor send it anywhere.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn site_hold(&self) -> Option<&'static str> {
+        let index = self.cache.sites();
+        if !self.has_sites() {
+            None
+        } else if self.is_restored_site() {
+            Some(
+                "this site was restored from an older copy and is catching up with the other \
+                 sites; see 'quorate site list'",
+            )
+        } else if index.link.get().is_some() && !index.is_checked.load(Ordering::Acquire) {
+            Some("this node has just started and is contacting the other sites")
+        } else {
+            None
+        }
+    }
+
+    /// Returns whether [`RESTORE_DOCUMENT`] exists.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn is_restored_site(&self) -> bool {
+        self.cache.sites().is_restored.load(Ordering::Acquire)
+    }
+
+    /// Ends the [hold](Registry::site_hold) that follows the start of this node.
+    #[doc(hidden)]
+    pub fn finish_restore_check(&self) {
+        self.cache.sites().is_checked.store(true, Ordering::Release);
+    }
+
+    /// Returns the time at which this site last stored a change to a global credential, identity or
+    /// document, including a deletion.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn credentials_changed(&self) -> UnixMillis {
+        UnixMillis(self.cache.sites().credentials_changed.load(Ordering::Acquire))
+    }
+
+    /// Returns whether any access key is disabled at this site. The check is one atomic load.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn has_keys_disabled_here(&self) -> bool {
+        self.cache.sites().has_disabled_keys.load(Ordering::Acquire)
     }
 
     /// Returns whether this node currently coordinates the cluster's registry changes. Usually one

@@ -1,6 +1,8 @@
 //! Tests for the global registry. Each site is a simulated cluster of one node in its own world, and
 //! the sites reach each other through a network that loses and replays calls.
 
+mod control_plane;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::Arc;
@@ -24,7 +26,7 @@ use quorate_registry::{CreateBucket, OwnerId, Registry, RegistryError};
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
-use quorate_sync::sites::{AddSite, SiteAddress, Sites};
+use quorate_sync::sites::{AddSite, Removal, SiteAddress, Sites};
 
 use crate::strong::harness::{TextBody, id, key};
 
@@ -297,7 +299,7 @@ fn changes_of_the_new_principal_are_not_reported_as_lost() {
 }
 
 #[test]
-fn site_keeps_a_placement_that_the_new_principal_has_missed() {
+fn new_principal_receives_a_placement_that_it_has_missed() {
     with_sites(1, |network| async move {
         network.start_workers();
         let (registry, owner) = (network.registry("c"), OwnerId("o".to_owned()));
@@ -315,9 +317,72 @@ fn site_keeps_a_placement_that_the_new_principal_has_missed() {
         network.isolated.lock().clear();
         network.sleep(5_000).await;
 
-        let (kept, report) = (registry.bucket("data").unwrap(), network.site("c").report());
+        let report = network.site("c").report();
         assert_eq!(report.principal.as_deref(), Some("b"));
-        assert_eq!(kept.settings.placement.as_ref().unwrap().term, 2);
-        assert!(report.sites[2].unapplied.concat().contains("outdated placement"), "{report:?}");
+        assert!(report.sites.iter().all(|site| site.unapplied.is_empty()), "{report:?}");
+        for site in NAMES {
+            let bucket = network.registry(site).bucket("data").unwrap();
+            assert_eq!(bucket.settings.placement.as_ref().unwrap().term, 3, "{site}");
+        }
+    });
+}
+
+/// Returns the site key that `site` uses.
+fn site_key(network: &Network, site: &str) -> serde_json::Value {
+    serde_json::to_value(&*network.site(site).list().unwrap()).unwrap()["key"].clone()
+}
+
+#[test]
+fn removal_replaces_the_site_key_at_a_site_that_was_down() {
+    with_sites(1, |network| async move {
+        network.start_workers();
+        let exposed = site_key(&network, "c");
+        network.isolated.lock().extend(["b", "c"]);
+        Box::pin(network.site("a").remove("c", Removal::Safe)).await.unwrap();
+
+        network.isolated.lock().clear();
+        network.sleep(5_000).await;
+
+        network.insert("b", 1).await.unwrap();
+        assert_ne!(site_key(&network, "b"), exposed);
+        assert!(!network.site("c").is_active());
+    });
+}
+
+#[test]
+fn sites_reconnect_after_both_have_replaced_the_site_key() {
+    with_sites(1, |network| async move {
+        network.start_workers();
+        network.isolated.lock().extend(["b", "c"]);
+        Box::pin(network.site("b").force_promote("b")).await.unwrap();
+        for site in ["a", "b"] {
+            Box::pin(network.site(site).remove("c", Removal::Safe)).await.unwrap();
+        }
+
+        network.isolated.lock().remove("b");
+        network.sleep(5_000).await;
+
+        network.insert("a", 1).await.unwrap();
+        assert_eq!(network.set("b"), [1].into());
+    });
+}
+
+#[test]
+fn loser_of_two_promotions_for_one_term_reports_its_lost_change() {
+    with_sites(1, |network| async move {
+        network.start_workers();
+        network.isolated.lock().extend(["b", "c"]);
+        for site in ["b", "c"] {
+            Box::pin(network.site(site).force_promote(site)).await.unwrap();
+        }
+        network.insert("b", 1).await.unwrap();
+
+        network.isolated.lock().clear();
+        network.sleep(5_000).await;
+
+        assert_eq!(
+            network.site("b").report().sites[1].lost_changes,
+            ["set was created or changed"]
+        );
     });
 }

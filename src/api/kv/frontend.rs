@@ -217,6 +217,20 @@ impl KvFrontend {
         Ok(Admitted::InBucket(request))
     }
 
+    /// Authenticates a request that another site will serve, and returns it unchanged. That site
+    /// does not know which access keys are disabled here.
+    pub(super) fn authenticate_outgoing(
+        &self,
+        request: http::Request<Body>,
+    ) -> Result<http::Request<Body>, KvError> {
+        let (parts, body) = request.into_parts();
+        if self.shared.catalog.registry().has_keys_disabled_here() {
+            let caller = parts.extensions.get::<Caller>().copied();
+            self.authenticate(&RequestParts::parse(parts.clone(), |_| None)?, caller)?;
+        }
+        Ok(http::Request::from_parts(parts, body))
+    }
+
     fn authenticate(
         &self,
         parts: &RequestParts,

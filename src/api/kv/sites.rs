@@ -41,7 +41,13 @@ impl KvFrontend {
         let method = request.method().clone();
         let result = match Box::pin(placements.route(&routed)).await {
             Ok(None) => return self.handle(request).await,
-            Ok(Some(site)) => Box::pin(placements.forward(&site, &routed, request)).await,
+            Ok(Some(site)) => match self.authenticate_outgoing(request) {
+                Ok(request) => Box::pin(placements.forward(&site, &routed, request)).await,
+                Err(error) => {
+                    return response::error(&error, &method, &self.new_request_id())
+                        .map(Body::from);
+                }
+            },
             Err(error) => Err(error),
         };
         result.unwrap_or_else(|error| {

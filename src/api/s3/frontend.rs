@@ -13,6 +13,7 @@ use http::{Method, Response, StatusCode};
 use quorate_access::audit;
 use quorate_access::rate_limit::{RateLimiter, is_throttled};
 use quorate_base::env::log::{self, Instrument as _};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Entropy, UnixMillis, deadline_in, timeout_at};
 use quorate_catalog::{Catalog, CatalogError};
 use quorate_cluster::tables::{Level, Outcome};
@@ -346,6 +347,37 @@ impl S3Frontend {
         admitted.expectations.sizes = sizes;
         admitted.form = Some(form);
         Ok(Dispatch::Admitted(admitted))
+    }
+
+    /// Authenticates a request that another site will serve, and returns it unchanged. That site
+    /// does not know which access keys are disabled here.
+    pub(super) async fn authenticate_outgoing(
+        &self,
+        request: http::Request<Body>,
+    ) -> Result<http::Request<Body>, S3Error> {
+        let (shared, registry) = (&self.shared, self.shared.catalog.registry());
+        if !registry.has_keys_disabled_here() || has_bug("disabled-key-forwarded") {
+            return Ok(request);
+        }
+        let (parts, body) = request.into_parts();
+        let parsed = self.parse(parts.clone())?;
+        let Some(decoder) = form::decoder(&parsed) else {
+            self.authenticate(&parsed, shared.clock.wall())?;
+            return Ok(http::Request::from_parts(parts, body));
+        };
+        let _permit = shared.admission.admit_form()?;
+        let deadline = deadline_in(&*shared.clock, FORM_FIELDS_TIMEOUT);
+        let form =
+            timeout_at(&*shared.clock, deadline, super::sites::peek_form(decoder, body)).await;
+        let (form, body) = form.ok_or(Code::RequestTimeout)??;
+        if let Some(policy) = form.field("policy") {
+            shared.authenticator.authenticate_policy(
+                policy,
+                |name| form.field(name),
+                registry.principals(),
+            )?;
+        }
+        Ok(http::Request::from_parts(parts, body))
     }
 
     fn check_ready(&self) -> Result<(), S3Error> {

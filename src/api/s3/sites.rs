@@ -4,8 +4,11 @@
 use std::sync::Arc;
 
 use axum::body::Body;
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use http::Method;
 use http::request::Parts;
+use parking_lot::Mutex;
 
 use quorate_registry::BucketRecord;
 use quorate_sync::sites::{
@@ -81,6 +84,24 @@ pub(super) fn condition_needs_home(operation: &str) -> S3Error {
     S3Error::with(Code::InvalidRequest, message)
 }
 
+/// Reads the fields of a browser form, and returns them with the complete body.
+pub(super) async fn peek_form(
+    decoder: form::Decoder,
+    body: Body,
+) -> Result<(form::Form, Body), S3Error> {
+    let consumed = Arc::new(Mutex::new(Vec::new()));
+    // The recording ends when `consumed` is dropped.
+    let recording = Arc::downgrade(&consumed);
+    let mut body = Body::from_stream(body.into_data_stream().inspect_ok(move |bytes| {
+        if let Some(consumed) = recording.upgrade() {
+            consumed.lock().extend_from_slice(bytes);
+        }
+    }));
+    let form = form::Form::read(decoder, &mut body).await?;
+    let start = Bytes::from(std::mem::take(&mut *consumed.lock()));
+    Ok((form, Body::from_stream(stream::iter([Ok(start)]).chain(body.into_data_stream()))))
+}
+
 impl From<PlacementError> for S3Error {
     fn from(error: PlacementError) -> Self {
         match error {
@@ -147,7 +168,11 @@ impl S3Frontend {
                 Ok(reply)
             }
             Ok(Some(site)) => {
-                Box::pin(placements.forward(&site, &routed, request)).await.map_err(S3Error::from)
+                let forward = async {
+                    let request = self.authenticate_outgoing(request).await?;
+                    Ok(placements.forward(&site, &routed, request).await?)
+                };
+                Box::pin(forward).await
             }
             Err(error) => Err(error.into()),
         };

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
 
 use super::placement::{Freeze, Placement, PlacementMode, Verification};
 
@@ -224,11 +224,23 @@ impl Placement {
         self.frozen = None;
     }
 
+    /// Returns the number of steps from the home to `to` in the circle of the sorted sites. The term
+    /// grows by this number, so the two sides of a network partition do not give the same term to
+    /// different homes. Writes of the same term would replace each other without a conflict.
+    fn distance_to(&self, to: &str) -> u64 {
+        if has_bug("rival-homes-share-term") {
+            return 1;
+        }
+        let rank = |site: &str| self.sites().filter(|other| *other < site).count();
+        let count = self.sites().count();
+        ((rank(to) + count - rank(&self.home)) % count).max(1) as u64
+    }
+
     fn replace_home(&mut self, to: &str) -> String {
+        self.term = self.term.saturating_add(self.distance_to(to));
         let former = std::mem::replace(&mut self.home, to.to_owned());
         self.copies.remove(to);
         self.copies.insert(former.clone());
-        self.term = self.term.saturating_add(1);
         if let Some(verification) = self.verified.remove(to) {
             self.verified.insert(former.clone(), verification);
         }

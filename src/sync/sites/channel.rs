@@ -31,6 +31,7 @@ use quorate_network::client::outbound::{
 
 use super::envelope::{Direction, Envelope, RequestHead, SITE_HEADER};
 use super::error::SiteError;
+use super::history::MARK_ROUTE;
 use super::list::{Site, SiteKey};
 use super::service::Sites;
 use super::sync::STATUS_ROUTE;
@@ -135,6 +136,13 @@ impl Sites {
         Envelope { from, to, sent: self.clock().wall(), nonce: self.entropy().next_id() }
     }
 
+    /// Fails unless this node may exchange objects and registry entries with `site`.
+    pub(super) async fn require_exchange(&self, site: &str) -> Result<(), SiteError> {
+        self.require_current()?;
+        let own = self.membership()?;
+        self.require_checked(&own, own.list.require(site)?).await
+    }
+
     /// Signs a request and sends it to one endpoint.
     async fn send_to(
         &self,
@@ -175,6 +183,7 @@ impl Sites {
         let membership = self.membership()?;
         let list = &membership.list;
         let peer = Peer { site: list.require(site)?, sender: &membership.local, key: &list.key };
+        self.require_exchange(site).await?;
         let (parts, body) = request.into_parts();
         let slot = Arc::new(Mutex::new(Some(body)));
         let mut failure = peer.unreachable(Outcome::None, "it has no endpoint".to_owned());
@@ -207,6 +216,7 @@ impl Sites {
         Ok(Some(envelope.from))
     }
 
+    /// Returns the envelope of a request and its key. Only a status request may use a former key.
     fn authenticate(
         &self,
         route: &str,
@@ -219,7 +229,11 @@ impl Sites {
         }
         let membership =
             self.membership().map_err(|_| rejected("this cluster is not a site".to_owned()))?;
-        let envelope = Envelope::verify(&membership.list.key, head, now)?;
+        let verify = |key: &SiteKey| Envelope::verify(key, head, now).map(|it| (it, key.clone()));
+        let (envelope, key) = verify(&membership.list.key).or_else(|error| {
+            let former = if route == STATUS_ROUTE { self.former_keys() } else { Arc::default() };
+            former.iter().find_map(|key| verify(key).ok()).ok_or(error)
+        })?;
         let Envelope { from, to, .. } = &envelope;
         if *to != membership.local {
             return Err(rejected(format!("this is site '{}', not '{to}'", membership.local)));
@@ -228,7 +242,7 @@ impl Sites {
         if route != STATUS_ROUTE && membership.list.site(from).is_none() {
             return Err(rejected(format!("site '{from}' is not in the site list")));
         }
-        Ok((envelope, membership.list.key.clone()))
+        Ok((envelope, key))
     }
 
     /// Calls a route of a site, which may be this site. Both messages are encrypted. `timeout` does
@@ -250,6 +264,10 @@ impl Sites {
             return Ok(decode_message(&reply)?);
         }
         let peer = Peer { site: list.require(site)?, sender, key: &list.key };
+        // A restored site needs calls for its recovery, and starts no other work.
+        if !self.registry().is_restored_site() {
+            self.require_checked(&membership, peer.site).await?;
+        }
         self.call_peer(peer, route, request, timeout).await
     }
 
@@ -330,7 +348,7 @@ impl Sites {
 
     /// Handles a call from another site.
     pub async fn serve(&self, request: Request<OutboundBody>) -> Response<OutboundBody> {
-        let (status, reason) = match self.registry().unready() {
+        let (status, reason) = match self.registry().unready_locally() {
             Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason),
             None => match Box::pin(self.respond(request)).await {
                 Ok(sealed) => return Response::new(full_body(sealed)),
@@ -356,8 +374,15 @@ impl Sites {
         let sealed = timeout_at(self.clock(), deadline, read_body(body, MESSAGE_BYTES_MAX)).await;
         let message = sealed.and_then(|it| envelope.open(&key, Direction::Request, &it.ok()?));
         let invalid = || SiteError::Unauthenticated("the body is incomplete or altered".to_owned());
-        let reply =
-            self.dispatch(route, envelope.from.clone(), &message.ok_or_else(invalid)?).await;
+        let message = message.ok_or_else(invalid)?;
+        if !matches!(route, STATUS_ROUTE | MARK_ROUTE) && !route.starts_with(JOIN_PREFIX) {
+            self.require_exchange(&envelope.from).await?;
+        }
+        let is_replaced = route == STATUS_ROUTE && self.list().is_some_and(|it| it.key != key);
+        let reply = match is_replaced {
+            true => self.serve_former_key(&envelope.from, &key, &message),
+            false => self.dispatch(route, envelope.from.clone(), &message).await,
+        };
         let reply = encode_message(&reply.map(ByteBuf::from)).unwrap_or_default();
         let salt = self.entropy().next_id();
         Ok(envelope.seal(&key, Direction::Response, salt, reply).unwrap_or_default())

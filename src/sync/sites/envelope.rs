@@ -20,7 +20,7 @@ use ring::hmac;
 
 use quorate_base::env::UnixMillis;
 
-use super::error::SiteError;
+use super::error::{SiteError, WRONG_KEY};
 use super::list::SiteKey;
 
 /// The header that authenticates a request from another site.
@@ -114,7 +114,7 @@ impl Envelope {
         let parsed = head.headers.get(SITE_HEADER).and_then(Self::parse);
         let (envelope, tag) = parsed.ok_or_else(|| rejected("the signature is malformed"))?;
         hmac::verify(&signing_key(key), &envelope.signed_bytes(head), &tag)
-            .map_err(|_| rejected("the request was not signed with this cluster's site key"))?;
+            .map_err(|_| rejected(WRONG_KEY))?;
         if Duration::from_millis(now.0.abs_diff(envelope.sent.0)) > CLOCK_SKEW_MAX {
             return Err(rejected("the clocks of the sites differ by more than five minutes"));
         }

@@ -6,6 +6,9 @@ use quorate_base::codec::{DecodeError, EncodeError};
 use quorate_cluster::tables::Outcome;
 use quorate_registry::RegistryError;
 
+/// The reason for rejecting a signature. Sites recognize it, so it is part of the wire format.
+pub(super) const WRONG_KEY: &str = "the request was not signed with this cluster's site key";
+
 /// The error of an operation on sites. Errors are sent between sites, so the variant and field names
 /// are part of the wire format.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -50,6 +53,24 @@ pub enum SiteError {
     /// The registry of this or another site failed.
     #[error("{0}")]
     Registry(RegistryError),
+}
+
+impl SiteError {
+    /// Returns whether another site responded, but uses another site key.
+    pub(super) fn is_wrong_key(&self) -> bool {
+        match self {
+            Self::Unreachable { reason, .. } => reason.ends_with(WRONG_KEY),
+            other => matches!(other, Self::Unauthenticated(_)),
+        }
+    }
+
+    /// Returns the message without the name of an unreachable site.
+    pub(super) fn cause(self) -> String {
+        match self {
+            Self::Unreachable { reason, .. } => reason,
+            other => other.to_string(),
+        }
+    }
 }
 
 impl From<RegistryError> for SiteError {

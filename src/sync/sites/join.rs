@@ -127,6 +127,7 @@ impl Sites {
     }
 
     async fn create_membership(&self, membership: Membership) -> Result<(), SiteError> {
+        self.registry().finish_restore_check();
         let create = |stored: &mut Option<Membership>| match stored.replace(membership.clone()) {
             None => Ok(()),
             Some(_) => Err(SiteError::Conflict),

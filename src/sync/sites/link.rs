@@ -121,6 +121,7 @@ impl Sites {
         if !self.state.has_polled.load(Ordering::Acquire) {
             Box::pin(self.poll()).await;
         }
+        self.require_current()?;
         self.membership()
     }
 
@@ -174,21 +175,42 @@ impl Sites {
         base: Option<EntryDigest>,
         wanted: Option<&Entry>,
     ) -> Result<(), SiteError> {
-        let (principal, term) = (&own.list.principal, own.list.term);
-        if own.list.handover_from.is_some() {
-            return Err(SiteError::NotPrincipal(principal.clone()));
-        }
-        let read = InTerm { term, request: [key] };
-        let fetched = self.call(principal, FETCH_ROUTE, &read, READ_TIMEOUT).await.map_err(frozen);
-        let [current]: [StoredEntry; 1] = fetched?;
+        let current = self.fetch_entry(own, key).await?;
         if current.digest == wanted.map(Entry::digest) {
             return Ok(());
         }
         if current.digest != base && !is_planted(Mutation::SiteCommitsStaleValue) {
             return Err(SiteError::Conflict);
         }
-        let request = Commit { key: key.clone(), base: current.version, wanted: wanted.cloned() };
-        self.call(principal, COMMIT_ROUTE, &InTerm { term, request }, CHANGE_TIMEOUT).await
+        self.commit_entry(own, key, current.version, wanted.cloned()).await
+    }
+
+    /// Returns the committed value of an entry at the principal, which is another site.
+    pub(super) async fn fetch_entry(
+        &self,
+        own: &Membership,
+        key: &EntryKey,
+    ) -> Result<StoredEntry, SiteError> {
+        let (principal, term) = (&own.list.principal, own.list.term);
+        if own.list.handover_from.is_some() {
+            return Err(SiteError::NotPrincipal(principal.clone()));
+        }
+        let read = InTerm { term, request: [key] };
+        let fetched = self.call(principal, FETCH_ROUTE, &read, READ_TIMEOUT).await.map_err(frozen);
+        fetched.map(|[current]: [StoredEntry; 1]| current)
+    }
+
+    /// Replaces the version `base` of an entry at the principal.
+    pub(super) async fn commit_entry(
+        &self,
+        own: &Membership,
+        key: &EntryKey,
+        base: RowVersion,
+        wanted: Option<Entry>,
+    ) -> Result<(), SiteError> {
+        let commit =
+            InTerm { term: own.list.term, request: Commit { key: key.clone(), base, wanted } };
+        self.call(&own.list.principal, COMMIT_ROUTE, &commit, CHANGE_TIMEOUT).await
     }
 
     /// Asks the reachable sites to fetch an entry. A site that misses the call finds the change at its
@@ -234,6 +256,7 @@ impl Sites {
         sites: &[String],
         edit: impl Fn(&mut BucketSettings) -> Result<(), RegistryError> + Send + Sync,
     ) -> Result<Arc<BucketRecord>, SiteError> {
+        self.require_current()?;
         // `edit` may reject a stale value, in which case the principal would never be asked.
         Box::pin(self.refresh(&EntryKey::Bucket(name.clone()))).await.map_err(frozen)?;
         let bucket = self.registry().bucket(name.as_str()).ok_or(RegistryError::NoSuchBucket)?;

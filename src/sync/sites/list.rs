@@ -168,6 +168,11 @@ impl SiteList {
         self.site(name).ok_or_else(|| SiteError::UnknownSite(name.to_owned()))
     }
 
+    /// Returns this list with another site key.
+    pub(super) fn with_key(&self, key: &SiteKey) -> Self {
+        Self { key: key.clone(), ..self.clone() }
+    }
+
     /// Adds a site, or replaces the site with the same name.
     pub(super) fn insert(&mut self, site: Site) {
         self.removed.remove(&site.name);
@@ -210,12 +215,39 @@ pub(super) struct Membership {
     pub(super) lost_changes: Vec<String>,
     /// Whether the site was removed and is becoming a separate cluster.
     pub(super) is_leaving: bool,
+    /// The forced promotion that separated this site's registry from the principal's, until this site
+    /// has merged its placements.
+    #[serde(default)]
+    pub(super) fork: Option<Takeover>,
 }
 
 impl Membership {
     pub(super) fn new(local: String, list: Arc<SiteList>) -> Self {
         let reconciled_term = list.term;
-        Self { local, list, reconciled_term, lost_changes: Vec::new(), is_leaving: false }
+        Self {
+            local,
+            list,
+            reconciled_term,
+            lost_changes: Vec::new(),
+            is_leaving: false,
+            fork: None,
+        }
+    }
+
+    /// Replaces the list with a newer one, and notes a forced promotion that only one of them has.
+    pub(super) fn replace_list(&mut self, list: Arc<SiteList>) {
+        if list.takeover != self.list.takeover {
+            let latest =
+                self.list.takeover.into_iter().chain(list.takeover).max_by_key(|it| it.term);
+            self.fork = latest.map(|it| Takeover { term: list.term, ..it });
+            self.reconciled_term = self.reconciled_term.min(list.term.saturating_sub(1));
+        }
+        self.list = list;
+    }
+
+    /// Returns the forced promotion whose lost changes this site has not recorded yet.
+    pub(super) fn unreported_takeover(&self) -> Option<Takeover> {
+        self.fork.or(self.list.takeover).filter(|it| it.term > self.reconciled_term)
     }
 
     /// Iterates over the other sites.

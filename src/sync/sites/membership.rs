@@ -7,11 +7,14 @@ use serde::{Deserialize, Serialize};
 use quorate_base::env::log;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_registry::settings::{BucketSettings, Placement, PlacementChange};
-use quorate_registry::{BucketRecord, EntryKey, MEMBERSHIP_DOCUMENT, RegistryError};
+use quorate_registry::{
+    BucketRecord, EntryKey, MEMBERSHIP_DOCUMENT, RESTORE_DOCUMENT, RegistryError,
+};
 
 use super::error::SiteError;
 use super::link::CHANGE_TIMEOUT;
 use super::list::{Site, SiteAddress, SiteList, Takeover};
+use super::rekey::FORMER_KEYS_DOCUMENT;
 use super::service::Sites;
 use super::sync::{SYNC_ROUTE, SyncStatus};
 
@@ -122,13 +125,18 @@ impl Sites {
         self.call_guarded(None, UPDATE_ROUTE, self.validate(address)?).await
     }
 
-    /// Removes a site, which continues as a separate cluster.
+    /// Removes a site, which continues as a separate cluster, and replaces the site key.
     ///
     /// # Errors
     /// Returns [`SiteError::Refused`] if the site is the home of a bucket or the principal of other
     /// sites, and [`SiteError::Dangerous`] if `removal` does not allow what would be given up.
     pub async fn remove(&self, name: &str, removal: Removal) -> Result<(), SiteError> {
-        self.call_guarded(None, REMOVE_ROUTE, (name, removal)).await
+        let own = self.membership()?;
+        self.call_guarded(None, REMOVE_ROUTE, (name, removal)).await?;
+        if name == own.local {
+            return Ok(());
+        }
+        Box::pin(self.replace_exposed_key(&own.list.key)).await
     }
 
     /// Removes a site, as the principal.
@@ -161,19 +169,28 @@ impl Sites {
         for bucket in self.buckets_to_release(name, removal)? {
             Box::pin(self.registry().change_settings_fenced(&bucket, forget)).await?;
         }
+        self.remember_key(&own.list.key).await?;
+        let key = self.next_key(&own.list.key);
         self.change_list(|list| {
             // The site may have created a bucket meanwhile.
             self.buckets_to_release(name, Removal::Safe)?;
             list.sites.retain(|site| site.name != name);
             list.removed.insert(name.to_owned());
+            // A concurrent removal has issued a key that is not stored as a former key.
+            if std::mem::replace(&mut list.key, key.clone()) != own.list.key {
+                return Err(SiteError::Conflict);
+            }
             Ok(())
         })
         .await?;
         log::info!(site = name, "removed a site");
-        if self.is_reachable(name) {
-            self.exchange_status(&*self.membership()?, site).await;
-        }
+        let is_reachable = self.is_reachable(name);
         self.poll().await;
+        if is_reachable {
+            // A site that misses this notice receives it in response to its next status request.
+            let notice = self.membership()?.list.with_key(&own.list.key);
+            drop(self.offer_list(&own, (site, &own.list.key), &notice).await);
+        }
         Ok(())
     }
 
@@ -244,7 +261,9 @@ impl Sites {
             }
         }
         Box::pin(registry.stop_sharing_sessions()).await?;
-        Box::pin(registry.remove_document(MEMBERSHIP_DOCUMENT)).await?;
+        for document in [FORMER_KEYS_DOCUMENT, RESTORE_DOCUMENT, MEMBERSHIP_DOCUMENT] {
+            Box::pin(registry.remove_document(document)).await?;
+        }
         *self.state.sync.lock() = <_>::default();
         log::info!(site = own.local, "left the group of sites");
         Ok(())
@@ -312,6 +331,9 @@ impl Sites {
 
     async fn take_over(&self) -> Result<(), SiteError> {
         let own = self.membership()?;
+        if self.registry().is_restored_site() {
+            self.abandon_recovery(&own).await?;
+        }
         if own.list.is_decided_by(&own.local) {
             return Ok(());
         }
@@ -327,7 +349,7 @@ impl Sites {
             (list.term, list.revision) = (list.term + 1, list.revision + 1);
             (list.principal, list.handover_from) = (stored.local.clone(), None);
             list.takeover = Some(Takeover { term: list.term, synced_until, entries });
-            stored.reconciled_term = list.term;
+            (stored.reconciled_term, stored.fork) = (list.term, None);
             Ok(())
         })
         .await?;

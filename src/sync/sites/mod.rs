@@ -29,16 +29,22 @@
 //!    soon as it reaches any site that knows a higher term.
 //! 3. Synchronization never deletes a bucket that has data, and never replaces or deletes an
 //!    encryption key.
-//! 4. Sites share the site key, and never `cluster.secret`.
+//! 4. Sites share the site key, and never `cluster.secret`. A removal replaces the site key.
+//! 5. A site that was restored from an older copy exchanges no data with a site that has seen its
+//!    later state, until it has given up its outdated copies.
 
 mod channel;
 mod envelope;
 mod error;
+mod history;
 mod join;
 mod link;
 mod list;
 mod membership;
 mod placement;
+mod reconcile;
+mod recovery;
+mod rekey;
 mod report;
 mod service;
 mod sync;

@@ -7,6 +7,7 @@ use prometheus::{IntGauge, IntGaugeVec};
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::metrics;
+use quorate_registry::BucketName;
 
 use super::list::{Membership, Site};
 use super::service::Sites;
@@ -32,6 +33,12 @@ static AGE: LazyLock<IntGauge> = LazyLock::new(|| {
         "quorate_site_registry_age_seconds",
         "Time since this site last had all buckets, identities and settings of the principal site, \
          in seconds. It is -1 if that has not happened since the node started.",
+    )
+});
+static RESTORED: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge(
+        "quorate_site_restored",
+        "Whether this site is recovering after a restore from an older copy (1 or 0).",
     )
 });
 static LOST: LazyLock<IntGauge> = LazyLock::new(|| {
@@ -119,6 +126,13 @@ impl Sites {
         }
     }
 
+    /// Returns whether `site` has reported that it cannot apply the principal's value of a bucket.
+    pub(super) fn has_rejected(&self, site: &str, bucket: &BucketName) -> bool {
+        let (state, prefix) = (self.state.sync.lock(), format!("bucket {bucket}:"));
+        let status = state.contacts.get(site).and_then(|it| it.result.as_ref().ok());
+        status.is_some_and(|(_, it)| it.unapplied.iter().any(|entry| entry.starts_with(&prefix)))
+    }
+
     fn describe(&self, own: &Membership, site: &Site) -> SiteReport {
         let mut report = SiteReport {
             name: site.name.clone(),
@@ -153,6 +167,7 @@ impl Sites {
     pub(super) fn publish_metrics(&self) {
         let number = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
         let (own, status) = (self.membership().ok(), self.sync_status());
+        RESTORED.set((own.is_some() && self.restore_state().is_some()).into());
         REACHABLE.reset();
         for site in own.iter().flat_map(|own| own.others()) {
             REACHABLE.with_label_values(&[&site.name]).set(self.is_reachable(&site.name).into());

@@ -38,6 +38,8 @@ pub(super) struct SitesState {
     pub(super) turn: AtomicUsize,
     /// Whether this node has asked the other sites for their site lists since it started.
     pub(super) has_polled: AtomicBool,
+    /// Whether the history of the site has a mark for the start of this node.
+    pub(super) has_start_mark: tokio::sync::OnceCell<()>,
     pub(super) sync: Mutex<SyncState>,
     pub(super) this: Weak<Self>,
 }
@@ -61,12 +63,14 @@ impl Sites {
             failed_endpoints: Mutex::default(),
             turn: AtomicUsize::new(0),
             has_polled: AtomicBool::new(false),
+            has_start_mark: <_>::default(),
             sync: Mutex::default(),
             this: Weak::clone(this),
         });
         let sites = Self { state };
         sites.registry().link_sites(Weak::clone(&sites.state.this) as Weak<dyn SiteLink>);
         sites.add_sync_routes();
+        sites.add_history_routes();
         sites.add_link_routes();
         sites.add_join_routes();
         sites.add_membership_routes();
@@ -140,6 +144,27 @@ impl Sites {
     ) -> Result<(), SiteError> {
         let change = |it: &mut Option<Membership>| edit(it.as_mut().ok_or(SiteError::NoSites)?);
         Box::pin(self.registry().change_document(MEMBERSHIP_DOCUMENT, change)).await
+    }
+
+    /// Changes a document of this site, which starts with its default value.
+    pub(super) async fn change_local<T: Default + Serialize + DeserializeOwned>(
+        &self,
+        name: &str,
+        edit: impl Fn(&mut T) + Send + Sync,
+    ) -> Result<(), SiteError> {
+        let change = |it: &mut Option<T>| {
+            edit(it.get_or_insert_default());
+            Ok(())
+        };
+        // The caller may be a change that holds a row lock of the ordinary handle.
+        Box::pin(self.registry().local_site().change_document(name, change)).await
+    }
+
+    /// Fails while this site's state may be outdated because of a restore.
+    pub(super) fn require_current(&self) -> Result<(), SiteError> {
+        let Some(reason) = self.registry().site_hold() else { return Ok(()) };
+        let outcome = quorate_cluster::tables::Outcome::None;
+        Err(RegistryError::Unavailable { outcome, reason: reason.to_owned() }.into())
     }
 
     /// Serves the calls that [`Sites::call`] makes to `route`, which consists of lowercase letters

@@ -22,9 +22,10 @@ use quorate_base::env::{Monotonic, NextStep, Step, UnixMillis, Worker, log};
 use quorate_registry::settings::Placement;
 use quorate_registry::{Entry, EntryDigest, EntryKey, Manifest, RegistryError, StoredEntry};
 
-use super::channel::Peer;
 use super::error::SiteError;
-use super::list::{Membership, Site, SiteList};
+use super::history::Check;
+use super::list::{Membership, Site, SiteKey, SiteList};
+use super::reconcile::reconciled;
 use super::service::Sites;
 
 /// The route that exchanges site lists and synchronization states.
@@ -39,13 +40,15 @@ const MANIFEST_ROUTE: &str = "manifest";
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The interval on the other nodes, which need the result only for health checks.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
-const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The interval while the node cannot serve requests yet.
+const STARTING_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time limit for reading from the principal.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(8);
 /// The number of entries in one fetch. The entry of an account can have several megabytes.
 const FETCH_BATCH: usize = 8;
 /// The maximum number of entries that a report lists.
-const LISTED_MAX: usize = 100;
+pub(super) const LISTED_MAX: usize = 100;
 /// The allowance for clock skew when changes are dated against another site's clock, in milliseconds.
 const SKEW_ALLOWANCE_MS: u64 = 2_000;
 
@@ -72,6 +75,10 @@ pub(super) struct Contact {
 #[derive(Default)]
 pub(super) struct SyncState {
     pub(super) contacts: BTreeMap<String, Contact>,
+    /// The checks for a restore of this site, by the cluster ID of the other site.
+    pub(super) checks: BTreeMap<String, Check>,
+    /// The unverified keys that other sites claim to use.
+    pub(super) offered_keys: BTreeMap<String, SiteKey>,
     /// The start of the latest synchronization that left no difference.
     pub(super) synced: Option<(Monotonic, UnixMillis)>,
     unapplied: Vec<String>,
@@ -90,11 +97,14 @@ impl Sites {
     pub(super) fn add_sync_routes(&self) {
         self.add_route(STATUS_ROUTE, |sites, sender: String, list: Arc<SiteList>| async move {
             let own = sites.membership()?;
-            // A removed site must not promote itself back into the list.
+            let key = list.key.clone();
+            // A removed site must neither promote itself back into the list nor learn a new key.
             if !own.list.removed.contains(&sender) {
                 sites.adopt(list).await?;
             }
-            Ok((sites.list().unwrap_or_else(|| Arc::clone(&own.list)), sites.sync_status()))
+            let list = sites.list().unwrap_or_else(|| Arc::clone(&own.list));
+            let key = if list.removed.contains(&sender) { &key } else { &list.key };
+            Ok((list.with_key(key), sites.sync_status()))
         });
         self.add_route(SYNC_ROUTE, |sites, _, list: Arc<SiteList>| async move {
             sites.adopt(list).await?;
@@ -131,11 +141,19 @@ impl Sites {
     pub fn worker(&self) -> Worker {
         let step: Step<Self> = |sites| {
             async move {
-                let is_ready = sites.is_active() && sites.registry().unready().is_none();
+                let registry = sites.registry();
+                let is_loaded = registry.unready_locally().is_none();
+                if is_loaded && sites.membership().is_err() {
+                    registry.finish_restore_check();
+                }
+                let is_ready = is_loaded && sites.is_active();
                 let result = if is_ready { sites.run_round().await } else { Ok(()) };
                 sites.publish_metrics();
-                let is_idle = is_ready && !sites.registry().is_change_coordinator();
-                let pause = if is_idle { IDLE_INTERVAL } else { INTERVAL };
+                let pause = match registry.site_hold() {
+                    Some(_) if !registry.is_restored_site() => STARTING_INTERVAL,
+                    None if is_ready && !registry.is_change_coordinator() => IDLE_INTERVAL,
+                    _ => INTERVAL,
+                };
                 Some(NextStep::after(pause).with_error_of(&result))
             }
             .boxed()
@@ -147,10 +165,30 @@ impl Sites {
         if self.stored_membership()?.is_leaving {
             return Box::pin(self.finish_leaving()).await;
         }
+        let registry = self.registry();
+        if registry.site_hold().is_some() {
+            Box::pin(self.poll()).await;
+        }
+        if registry.is_restored_site() && registry.is_change_coordinator() {
+            Box::pin(self.recover()).await?;
+        }
+        if registry.site_hold().is_some() {
+            return Ok(());
+        }
+        let result = self.poll_and_synchronize().await;
+        if registry.is_change_coordinator() && registry.site_hold().is_none() {
+            self.advance_mark().await?;
+            Box::pin(self.refill_copies()).await?;
+        }
+        result
+    }
+
+    async fn poll_and_synchronize(&self) -> Result<(), SiteError> {
         // An unreachable site must not delay the synchronization with the principal, which therefore
         // repeats until the slowest status exchange has ended.
         let mut poll = Box::pin(self.poll().fuse());
         loop {
+            self.require_current()?;
             let sync = Box::pin(self.synchronize());
             let result = match futures_util::future::select(sync, &mut poll).await {
                 futures_util::future::Either::Left((result, _)) => result,
@@ -167,37 +205,48 @@ impl Sites {
     pub async fn poll(&self) {
         let Ok(own) = self.membership() else { return };
         let exchanges: Vec<_> = own.others().map(|site| self.exchange_status(&own, site)).collect();
-        join_all(exchanges).await;
+        let is_checked = join_all(exchanges).await.into_iter().all(|is_checked| is_checked);
+        // A newer list can have sites and endpoints that were not tried.
+        if is_checked && self.list().is_none_or(|list| list.sites == own.list.sites) {
+            self.registry().finish_restore_check();
+        }
         self.state.sync.lock().contacts.retain(|name, _| own.list.site(name).is_some());
         self.state.has_polled.store(true, Ordering::Release);
     }
 
-    /// Exchanges the site list with one site, which need not be in the list.
-    pub(super) async fn exchange_status(&self, own: &Membership, site: &Site) {
-        let peer = Peer { site, sender: &own.local, key: &own.list.key };
+    /// Exchanges the site list and the marks with one site. Returns false if the site responds, but
+    /// it is still open whether this site was restored from an older copy.
+    pub(super) async fn exchange_status(&self, own: &Membership, site: &Site) -> bool {
         let mut started = self.clock().monotonic();
-        let exchange = || self.call_peer(peer, STATUS_ROUTE, &own.list, STATUS_TIMEOUT);
-        let mut reply: Result<(Arc<SiteList>, SyncStatus), _> = exchange().await;
+        let mut reply = self.exchange_lists(own, site).await;
         // One endpoint that drops packets must not make the whole site look unreachable.
         if reply.is_err() && site.endpoints.len() > 1 && self.is_reachable(&site.name) {
             started = self.clock().monotonic();
-            reply = exchange().await;
+            reply = self.exchange_lists(own, site).await;
         }
         let now = self.clock().monotonic();
-        let result = match reply {
-            Ok((list, status)) => {
-                if let Err(error) = Box::pin(self.adopt(list)).await {
-                    log::warn!(%error, "failed to store a newer site list");
-                }
-                Ok((now.since(started), status))
+        let mut is_peer = matches!(reply, Err(SiteError::Unauthenticated(_)));
+        if let Ok((list, _)) = &reply {
+            is_peer = list.site(&own.local).is_some();
+            if let Err(error) = Box::pin(self.adopt(Arc::clone(list))).await {
+                log::warn!(%error, "failed to store a newer site list");
             }
-            Err(SiteError::Unreachable { reason, .. }) => Err(reason),
-            Err(error) => Err(error.to_string()),
-        };
+            if is_peer
+                && !self.registry().is_restored_site()
+                && let Err(error) = Box::pin(self.check_history(own, site)).await
+            {
+                log::debug!(site = site.name, %error, "failed to exchange marks with a site");
+            }
+        }
+        let is_checked =
+            !is_peer || self.check_of(site).is_some() || self.registry().is_restored_site();
+        let result =
+            reply.map(|(_, status)| (now.since(started), status)).map_err(SiteError::cause);
         let mut state = self.state.sync.lock();
         let known = state.contacts.get(&site.name).filter(|_| result.is_err());
         let since = known.map_or(now, |contact| contact.since);
         state.contacts.insert(site.name.clone(), Contact { since, result });
+        is_checked
     }
 
     /// Returns whether the latest status exchange with a site succeeded, or none has ended yet.
@@ -220,9 +269,12 @@ impl Sites {
             // The list is from a forced promotion of a site that never knew this one.
             None => return Ok(()),
         };
+        if list.key != own.list.key {
+            self.remember_key(&own.list.key).await?;
+        }
         self.change_membership(|stored| {
             if list.is_newer_than(&stored.list) {
-                stored.list = Arc::clone(&list);
+                stored.replace_list(Arc::clone(&list));
                 stored.is_leaving |= is_leaving;
             }
             Ok(())
@@ -243,7 +295,14 @@ impl Sites {
 
     pub(super) fn sync_status(&self) -> SyncStatus {
         let Ok(own) = self.membership() else { return SyncStatus::default() };
-        let (state, lost_changes) = (self.state.sync.lock(), own.lost_changes.clone());
+        let lost_changes = own.lost_changes.clone();
+        if self.registry().site_hold().is_some() {
+            let describe =
+                |state| format!("changes yet, because it was restored from an older copy: {state}");
+            let unapplied = self.restore_state().map(describe).into_iter().collect();
+            return SyncStatus { age: None, unapplied, lost_changes };
+        }
+        let state = self.state.sync.lock();
         if own.list.is_decided_by(&own.local) {
             return SyncStatus { age: Some(Duration::ZERO), unapplied: Vec::new(), lost_changes };
         }
@@ -261,7 +320,7 @@ impl Sites {
             return Ok(());
         };
         let keys = Box::pin(self.differences(&own, source)).await?;
-        let mut unapplied = Vec::new();
+        let (mut unapplied, mut is_merged) = (Vec::new(), true);
         for batch in keys.chunks(FETCH_BATCH) {
             let results = Box::pin(self.pull(&own, source, batch)).await?;
             for (key, result) in batch.iter().zip(results) {
@@ -269,6 +328,10 @@ impl Sites {
                     Err(SiteError::Conflict) => Box::pin(self.refresh(key)).await,
                     result => result,
                 };
+                is_merged &= matches!(
+                    result,
+                    Ok(()) | Err(SiteError::Registry(RegistryError::BucketNotEmpty))
+                );
                 unapplied.extend(result.err().map(|error| describe_failure(key, &error)));
             }
         }
@@ -278,6 +341,13 @@ impl Sites {
             let mut state = self.state.sync.lock();
             state.synced = Some(started).filter(|_| is_complete).or(state.synced);
             state.unapplied = unapplied;
+        }
+        if is_merged && own.fork.is_some() {
+            self.change_membership(|stored| {
+                stored.fork.take_if(|it| Some(*it) == own.fork);
+                Ok(())
+            })
+            .await?;
         }
         if !is_complete || own.list.handover_from.is_none() {
             return Ok(());
@@ -292,19 +362,29 @@ impl Sites {
         .await
     }
 
-    /// Returns the entries that differ from the manifest of `source`. The first call after a forced
-    /// promotion also records the lost changes.
-    async fn differences(
+    /// Returns the current manifest of `source`.
+    pub(super) async fn manifest_of(
         &self,
         own: &Membership,
         source: &str,
-    ) -> Result<Vec<EntryKey>, SiteError> {
+    ) -> Result<Arc<Manifest>, SiteError> {
         let known = Arc::clone(&self.state.sync.lock().manifest);
         let request = InTerm { term: own.list.term, request: known.digest };
         let newer: Option<Arc<Manifest>> =
             self.call(source, MANIFEST_ROUTE, &request, READ_TIMEOUT).await?;
-        let (theirs, ours) = (newer.unwrap_or(known), self.registry().manifest());
-        self.state.sync.lock().manifest = Arc::clone(&theirs);
+        let manifest = newer.unwrap_or(known);
+        self.state.sync.lock().manifest = Arc::clone(&manifest);
+        Ok(manifest)
+    }
+
+    /// Returns the entries that differ from the manifest of `source`. The first call after a forced
+    /// promotion also records the lost changes.
+    pub(super) async fn differences(
+        &self,
+        own: &Membership,
+        source: &str,
+    ) -> Result<Vec<EntryKey>, SiteError> {
+        let (theirs, ours) = (self.manifest_of(own, source).await?, self.registry().manifest());
         let differs = |key: &&EntryKey| {
             let wanted = theirs.entries.get(*key);
             let is_kept =
@@ -329,7 +409,7 @@ impl Sites {
         ours: &Manifest,
         differing: &BTreeSet<EntryKey>,
     ) -> Result<(), SiteError> {
-        let Some(takeover) = own.list.takeover.filter(|it| it.term > own.reconciled_term) else {
+        let Some(takeover) = own.unreported_takeover() else {
             return Ok(());
         };
         let known_until = takeover.synced_until.0.saturating_sub(SKEW_ALLOWANCE_MS);
@@ -371,7 +451,7 @@ impl Sites {
         for _ in 0..ATTEMPTS {
             let own = self.membership()?;
             let Some(source) = own.list.source_of(&own.local) else { return Ok(()) };
-            if own.list.takeover.is_some_and(|it| it.term > own.reconciled_term) {
+            if own.unreported_takeover().is_some() {
                 Box::pin(self.differences(&own, source)).await?;
             }
             match Box::pin(self.pull(&own, source, std::slice::from_ref(key))).await?.pop() {
@@ -413,17 +493,19 @@ impl Sites {
         own: &Membership,
         key: &EntryKey,
         local: StoredEntry,
-        wanted: StoredEntry,
+        mut wanted: StoredEntry,
     ) -> Result<(), SiteError> {
         if local.digest == wanted.digest || wanted.digest == Some(EntryDigest::UNREADABLE) {
             return Ok(());
         }
-        if rolls_back_placement(local.entry.as_ref(), wanted.entry.as_ref()) {
-            return Err(SiteError::Refused(
-                "the principal has an outdated placement of this bucket, so this site keeps its \
-                 own; promote a site that has the current placement"
-                    .to_owned(),
-            ));
+        let now = self.clock().wall();
+        if let Some(merged) = reconciled(own, local.entry.as_ref(), wanted.entry.as_ref(), now) {
+            wanted.entry = Some(merged);
+            // During a handover, this site's own registry becomes the principal's.
+            if own.list.principal != own.local {
+                Box::pin(self.commit_entry(own, key, wanted.version, wanted.entry.clone())).await?;
+            }
+            log::warn!(%key, "merged a bucket that had changed on both sides of a forced promotion");
         }
         let registry = self.registry().local_site();
         let result = registry.swap_entry(key, local.version, wanted.entry.as_ref()).await;
@@ -441,16 +523,6 @@ impl Sites {
         }
         Ok(result?)
     }
-}
-
-/// Returns whether `wanted` has an older placement of the same bucket, which a forced promotion of
-/// a stale site can cause. That placement may name a home that has since dropped its data.
-fn rolls_back_placement(local: Option<&Entry>, wanted: Option<&Entry>) -> bool {
-    let (Some(Entry::Bucket(local)), Some(Entry::Bucket(wanted))) = (local, wanted) else {
-        return false;
-    };
-    let placements = local.settings.placement.as_ref().zip(wanted.settings.placement.as_ref());
-    local.created == wanted.created && placements.is_some_and(|(own, other)| own.term > other.term)
 }
 
 fn describe_failure(key: &EntryKey, error: &SiteError) -> String {

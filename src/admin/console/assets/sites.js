@@ -74,10 +74,14 @@ const acknowledge = () => ask({
   run: () => admin('DELETE', 'site/lost-changes'),
 });
 
-/** @param {Site} site */
-function registry({ reachable, registry_age_seconds: age, unapplied }) {
+/**
+ * @param {Site} site
+ * @param {Site[]} sites
+ */
+function registry({ reachable, registry_age_seconds: age, unapplied }, sites) {
   if (!reachable) return NONE;
   if (age == null) return badge('not synced', 'warn');
+  if (age <= IN_SYNC_SECONDS && sites.some((it) => it.principal && !it.reachable)) return badge('unknown', 'warn');
   return age <= IN_SYNC_SECONDS && !unapplied.length ? badge('in sync', 'good') : badge(`${span(age)} behind`, 'warn');
 }
 
@@ -89,7 +93,7 @@ const sitesCard = ({ sites, term, handover_from: former }, does) => card('Sites'
   { title: 'Site', kind: 'name', cell: (it) => [it.name, ' ', it.principal && badge('principal', 'info')] },
   { title: 'State', kind: 'prose', cell: state },
   { title: 'Round trip', kind: 'number', cell: (it) => (it.round_trip_ms == null ? NONE : `${count(it.round_trip_ms)} ms`) },
-  { title: 'Registry', cell: registry },
+  { title: 'Registry', cell: (it) => registry(it, sites) },
   { title: 'Home of', kind: 'number', cell: (it) => count(it.home_buckets) },
   { title: 'Copies', kind: 'number', cell: (it) => count(it.copy_buckets) },
   { title: 'Endpoints', kind: 'prose', cell: (it) => it.endpoints.join(', ') },

@@ -286,13 +286,20 @@ health_codes! {
             rotation, also set the old secret as `cluster.previous_secret`.";
     SiteChangesLost = "SITE_CHANGES_LOST", Warning,
         meaning: "Another site was promoted to principal by force, and did not have the latest \
-            changes to buckets, identities or settings. This site has discarded those changes.",
+            changes to buckets, identities or settings. This site has discarded those changes. \
+            After a restore, the finding also names the buckets that no other site could refill.",
         action: "Repeat the changes that `quorate site list` shows, especially deletions of \
             credentials. Then run `quorate site acknowledge` at this site.";
     SiteRegistryStale = "SITE_REGISTRY_STALE", Warning,
         meaning: "This site has not synchronized its buckets, identities and settings with the \
             principal site for 30 seconds, or cannot apply one of the principal's changes.",
         action: "Run `quorate site list`, which names the cause.";
+    SiteRestored = "SITE_RESTORED", Warning,
+        meaning: "This site was restored from an older copy of its data directories. It serves no \
+            requests until it has caught up with all other sites, and then replaces its copies of \
+            buckets.",
+        action: "Wait, and make sure that all sites are reachable. Afterwards, return the homes \
+            with `quorate site switch`.";
     SiteUnreachable = "SITE_UNREACHABLE", Warning,
         meaning: "Another site has not responded for 5 seconds. Its buckets are unavailable. If it \
             is the principal, buckets, identities and settings cannot change.",

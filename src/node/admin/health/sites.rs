@@ -20,8 +20,12 @@ impl Node {
         };
         let report = sites.report();
         let mut findings: Vec<Finding> = report.sites.iter().filter_map(unreachable).collect();
+        findings.extend(sites.restore_state().map(|state| {
+            let summary = format!("this site was restored from an older copy: {state}");
+            HealthCode::SiteRestored.finding(summary, "quorate site list")
+        }));
         if let Some(local) = report.sites.iter().find(|site| site.local) {
-            findings.extend(out_of_date(local));
+            findings.extend(out_of_date(local).filter(|_| !sites.registry().is_restored_site()));
             findings.extend(lost_changes(local));
         }
         findings
@@ -62,7 +66,7 @@ fn lost_changes(local: &SiteReport) -> Option<Finding> {
     (!local.lost_changes.is_empty()).then(|| {
         let changes = abbreviated_list(&local.lost_changes);
         HealthCode::SiteChangesLost.finding(
-            format!("the forced promotion of another principal site discarded changes: {changes}"),
+            format!("a forced promotion or a restore discarded changes: {changes}"),
             "repeat the changes that 'quorate site list' shows, and run 'quorate site acknowledge'",
         )
     })

@@ -14,9 +14,8 @@ use quorate_registry::settings::{Placement, PlacementChange};
 use super::jobs::{Phase, Progress};
 use super::{PlacementError, Placements};
 
-/// The time by which a reported backlog can be older than its report, in milliseconds. Each node
-/// counts its pending changes about once per second.
-const CENSUS_AGE_MILLIS: u64 = 2_000;
+/// The allowance for differences between the clocks that date writes, in milliseconds.
+const SKEW_ALLOWANCE_MILLIS: u64 = 2_000;
 /// The number of buckets that are changed concurrently.
 const CONCURRENT_BUCKETS: usize = 16;
 
@@ -111,6 +110,9 @@ impl Placements {
         let is_reachable = !is_down && self.poll_site(failed).await;
         let (report, is_principal) =
             (self.monitor.report(failed), self.sites.principal().as_ref() == Some(failed));
+        let reports = self.reports().await;
+        // The polls can reveal that this site was restored.
+        self.sites.require_current()?;
         let mut plan = FailoverReport {
             site: failed.clone(),
             finished: false,
@@ -132,12 +134,10 @@ impl Placements {
                 continue;
             };
             let complete = report.as_ref().filter(|report| report.is_complete);
-            let backlog = complete.map(|report| (report.time, report.backlog(&name, &to)));
-            let replicated_until_unix_ms = backlog.as_ref().map(|(time, backlog)| {
-                let counted = time.0.saturating_sub(CENSUS_AGE_MILLIS);
-                backlog.oldest.map_or(counted, |oldest| oldest.0.min(counted))
-            });
-            let pending = backlog.map(|(_, backlog)| backlog.pending);
+            let pending = complete.map(|report| report.backlog(&name, &to).pending);
+            let received = reports.received_until(&bucket, &to);
+            let replicated_until_unix_ms =
+                received.map(|it| it.0.saturating_sub(SKEW_ALLOWANCE_MILLIS));
             plan.buckets.push(BucketFailover {
                 bucket: name,
                 to,

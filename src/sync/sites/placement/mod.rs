@@ -20,12 +20,14 @@
 mod conflicts;
 mod failover;
 mod jobs;
+mod lag;
 mod maintenance;
 mod monitor;
 mod proxy;
 mod queries;
 mod replication;
 mod reports;
+mod restored;
 mod routing;
 mod switch;
 mod verify;
@@ -138,6 +140,7 @@ impl Placements {
             comparisons: Semaphore::new(verify::COMPARISONS_MAX),
         });
         placements.serve_queries();
+        placements.serve_version_queries();
         placements
     }
 

@@ -7,14 +7,16 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
 use prometheus::IntGaugeVec;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::{Monotonic, NextStep, Step, UnixMillis, Worker, metrics};
+use quorate_registry::EntryDigest;
 use quorate_registry::settings::{Placement, Purpose};
 
+use super::lag::{AgedReport, Deliveries};
 use super::queries::REPORT;
 use super::{PlacementError, Placements};
 
@@ -54,6 +56,12 @@ pub(super) struct Backlog {
 pub(super) struct StatusReport {
     /// The time of the report, on the reporting site's clock.
     pub(super) time: UnixMillis,
+    /// The time for which the reporting node had cached the report when it was requested.
+    #[serde(default)]
+    pub(super) age: Duration,
+    /// The deliveries of each bucket with copies. An earlier release reports none.
+    #[serde(default)]
+    pub(super) deliveries: Option<BTreeMap<String, Deliveries>>,
     /// The used fraction of the site's disks.
     used: Option<f64>,
     /// The backlogs that are not empty, by bucket and destination.
@@ -76,6 +84,8 @@ impl StatusReport {
 #[derive(Default)]
 struct Observation {
     report: Option<Arc<StatusReport>>,
+    /// The start of the poll that returned the report.
+    requested: Option<Monotonic>,
     /// The start of the first poll that failed after the last report.
     failing_since: Option<Monotonic>,
 }
@@ -84,7 +94,8 @@ struct Observation {
 #[derive(Default)]
 pub(super) struct Monitor {
     observations: Mutex<BTreeMap<String, Observation>>,
-    own: Mutex<Option<(Monotonic, StatusReport)>>,
+    /// This site's report, with its time and the digest of the registry that it describes.
+    own: Mutex<Option<(Monotonic, EntryDigest, StatusReport)>>,
     has_polled: AtomicBool,
     has_conflicts: AtomicBool,
 }
@@ -93,6 +104,20 @@ impl Monitor {
     /// Returns the last report of another site.
     pub(super) fn report(&self, site: &str) -> Option<Arc<StatusReport>> {
         self.observations.lock().get(site)?.report.clone()
+    }
+
+    /// Returns the last report of another site, with its age.
+    pub(super) fn aged_report(&self, site: &str, now: Monotonic) -> Option<AgedReport> {
+        let observations = self.observations.lock();
+        let Observation { report, requested, failing_since } = observations.get(site)?;
+        let report = report.clone()?;
+        let age = report.age.saturating_add(now.since((*requested)?));
+        Some(AgedReport { report, age, is_silent: failing_since.is_some() })
+    }
+
+    /// Returns whether the latest poll of `site` failed.
+    pub(super) fn is_silent(&self, site: &str) -> bool {
+        self.observations.lock().get(site).is_some_and(|it| it.failing_since.is_some())
     }
 
     /// Returns whether this node may not know yet that a bucket was failed over.
@@ -177,7 +202,11 @@ impl Placements {
         let observation = observations.entry(site.to_owned()).or_default();
         match report {
             Ok(report) => {
-                *observation = Observation { report: Some(Arc::new(report)), failing_since: None };
+                *observation = Observation {
+                    report: Some(Arc::new(report)),
+                    requested: Some(started),
+                    failing_since: None,
+                };
             }
             Err(_) => observation.failing_since = observation.failing_since.or(Some(started)),
         }
@@ -190,11 +219,17 @@ impl Placements {
         if let Some(reason) = registry.unready() {
             return Err(PlacementError::unavailable(reason));
         }
-        let cached = self.monitor.own.lock().clone();
-        if let Some((_, report)) = cached.filter(|(time, _)| now < *time + REPORT_LIFETIME) {
-            return Ok(report);
+        let (cached, digest) = (self.monitor.own.lock().clone(), registry.manifest().digest);
+        if let Some((made, described, report)) = cached
+            && described == digest
+            && now < made + REPORT_LIFETIME
+        {
+            return Ok(StatusReport { age: now.since(made), ..report });
         }
-        let (time, counted) = (self.now(), Box::pin(self.catalog.backlogs(None)).await?);
+        let time = self.now();
+        let (counted, deliveries) =
+            Box::pin(join(self.catalog.backlogs(None), self.local_deliveries())).await;
+        let counted = counted?;
         let mut backlogs: BTreeMap<String, BTreeMap<String, Backlog>> = BTreeMap::new();
         for backlog in counted.backlogs {
             let Some(bucket) = registry.bucket_by_id(backlog.bucket) else { continue };
@@ -212,13 +247,15 @@ impl Placements {
         });
         let report = StatusReport {
             time,
+            age: Duration::ZERO,
+            deliveries: Some(deliveries?),
             used: (self.usage)(),
             backlogs,
             is_complete: counted.unresponsive.is_empty(),
             failed_over: failed_over.collect(),
             has_conflicts: self.monitor.has_conflicts.load(Ordering::Relaxed),
         };
-        *self.monitor.own.lock() = Some((now, report.clone()));
+        *self.monitor.own.lock() = Some((now, digest, report.clone()));
         Ok(report)
     }
 

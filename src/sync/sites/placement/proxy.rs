@@ -201,6 +201,13 @@ pub(super) fn rejection(status: StatusCode, reason: String) -> Response<Body> {
     response
 }
 
+/// Returns whether a response is a [`rejection`] of this site, for example while the site key
+/// changes. The frontends give each of their responses a request ID.
+fn is_rejection<B>(response: &Response<B>) -> bool {
+    let has = |name| response.headers().contains_key(name);
+    response.status() == StatusCode::FORBIDDEN && !has("x-amz-request-id") && !has("x-request-id")
+}
+
 impl Placements {
     /// Forwards a client's request to `site`, and returns the response. Both bodies are streamed.
     ///
@@ -242,6 +249,12 @@ impl Placements {
                 format!("bucket '{bucket}' is served by site '{site}', which did not respond");
             PlacementError::Unavailable { outcome, reason }
         })?;
+        if is_rejection(&response) {
+            let bucket = &routed.bucket;
+            return Err(PlacementError::unavailable(format!(
+                "bucket '{bucket}' is served by site '{site}', which is not ready; retry the request"
+            )));
+        }
         response.extensions_mut().clear();
         let headers = response.headers_mut();
         for name in HOP_BY_HOP_HEADERS {
@@ -279,6 +292,13 @@ impl Placements {
             Ok(None) => return reject(StatusCode::FORBIDDEN, "no site signed the request".into()),
             Err(error) => return reject(StatusCode::FORBIDDEN, error.to_string()),
         };
+        if let Err(error) = self.sites.require_exchange(&sender).await {
+            log::debug!(site = sender, %error, "rejected a request of another site");
+            return reject(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the site is not ready; retry the request".into(),
+            );
+        }
         if request.uri().path() == REPLICA_PATH {
             audit::omit();
             return SiteRequest::Answered(Box::pin(self.receive_replica(sender, request)).await);

@@ -1,7 +1,6 @@
 //! The reports on placements, and the operator's change of a bucket's copies and mode.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
@@ -9,7 +8,7 @@ use quorate_cluster::tables::Level;
 use quorate_registry::settings::{Placement, PlacementChange, PlacementMode};
 use quorate_registry::{BucketRecord, Versioning};
 
-use super::monitor::StatusReport;
+use super::lag::{Reports, senders};
 use super::{PlacementError, Placements};
 
 /// The state of a bucket's copy.
@@ -18,7 +17,7 @@ use super::{PlacementError, Placements};
 pub enum CopyState {
     /// The copy is receiving the existing objects.
     Filling,
-    /// The copy is complete, apart from the replication lag.
+    /// The copy has been filled. Only `lag_ms` and `error` show whether it is up to date.
     Ready,
     /// The site was the home until a failover, and has not delivered its last writes yet.
     Failed,
@@ -33,15 +32,14 @@ pub struct CopyStatus {
     pub site: String,
     /// The state of the copy.
     pub state: CopyState,
-    /// The changes that the home has not delivered yet; `null` if the home has sent no report.
+    /// The changes that the home has not delivered yet; `null` if the home does not report them.
     pub pending: Option<u64>,
-    /// The changes that this copy has not delivered to the home yet; `null` if it has sent no
-    /// report.
+    /// The changes that this copy has not delivered to the home yet; `null` if it does not report them.
     pub pending_to_home: Option<u64>,
-    /// The age of the oldest undelivered change in either direction, in milliseconds, as of the
-    /// last reports; `null` if the home has sent no report.
+    /// The age in milliseconds beyond which every acknowledged write has been delivered, in both
+    /// directions. It grows while a site of the bucket is silent, and is `null` if it is unknown.
     pub lag_ms: Option<u64>,
-    /// The error of the latest delivery, if it failed.
+    /// The error of the latest delivery if it failed, or the site that does not report its state.
     pub error: Option<String>,
     /// The time as of which a comparison last found that the copy agrees with the home, in Unix
     /// milliseconds.
@@ -94,16 +92,21 @@ pub struct SetPlacementRequest {
     pub stale_reads: Option<bool>,
 }
 
-type Reports = BTreeMap<String, Arc<StatusReport>>;
-
-fn copy_status(name: &str, placement: &Placement, site: &str, reports: &Reports) -> CopyStatus {
+fn copy_status(
+    bucket: &BucketRecord,
+    placement: &Placement,
+    site: &str,
+    reports: &Reports,
+) -> CopyStatus {
     let backlog = |from: &str, to: &str| {
-        let report = reports.get(from)?;
-        let backlog = report.backlog(name, to);
-        let lag = backlog.oldest.map_or(0, |oldest| report.time.0.saturating_sub(oldest.0));
-        Some((backlog.pending, lag, backlog.error))
+        let report = reports.current(from).filter(|it| it.is_complete)?;
+        Some(report.backlog(bucket.name.as_str(), to))
     };
     let (sent, received) = (backlog(&placement.home, site), backlog(site, &placement.home));
+    let silent = std::iter::once(site)
+        .chain(senders(placement, site))
+        .find(|it| reports.current(it).is_none());
+    let silence = silent.map(|site| format!("site '{site}' does not report its state"));
     let verification = placement.verified.get(site);
     let state = match placement.can_take_over(site) {
         _ if placement.failed.contains_key(site) => CopyState::Failed,
@@ -114,10 +117,10 @@ fn copy_status(name: &str, placement: &Placement, site: &str, reports: &Reports)
     CopyStatus {
         site: site.to_owned(),
         state,
-        pending: sent.as_ref().map(|it| it.0),
-        pending_to_home: received.as_ref().map(|it| it.0),
-        lag_ms: sent.as_ref().map(|it| it.1.max(received.as_ref().map_or(0, |it| it.1))),
-        error: sent.into_iter().chain(received).find_map(|it| it.2),
+        pending: sent.as_ref().map(|it| it.pending),
+        pending_to_home: received.as_ref().map(|it| it.pending),
+        lag_ms: reports.lag_ms(bucket, site),
+        error: sent.into_iter().chain(received).find_map(|it| it.error).or(silence),
         agreed_unix_ms: verification.and_then(|it| it.agreed).map(|time| time.0),
         differences: verification.map_or(0, |it| it.differences),
     }
@@ -138,20 +141,13 @@ impl Placements {
         self.describe(name, &self.reports().await)
     }
 
-    async fn reports(&self) -> Reports {
-        let Some(local) = self.sites.local() else { return Reports::new() };
-        let own = Box::pin(self.local_report()).await.ok().map(|report| (local, Arc::new(report)));
-        let others = self.site_names().into_iter();
-        others.filter_map(|it| Some((it.clone(), self.monitor.report(&it)?))).chain(own).collect()
-    }
-
     fn describe(&self, name: &str, reports: &Reports) -> Result<BucketPlacement, PlacementError> {
-        let (_, placement) = self.placed(name)?;
+        let (bucket, placement) = self.placed(name)?;
         let copies = placement.copies.union(&placement.dropping);
         Ok(BucketPlacement {
             bucket: name.to_owned(),
             home_urls: self.site_urls(&placement.home),
-            copies: copies.map(|site| copy_status(name, &placement, site, reports)).collect(),
+            copies: copies.map(|site| copy_status(&bucket, &placement, site, reports)).collect(),
             term: placement.term,
             mode: placement.mode,
             stale_reads: placement.stale_reads,

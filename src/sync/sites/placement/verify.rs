@@ -6,8 +6,10 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 
+use super::lag::HomeView;
 use crate::bucket_replication::exact::{CompareOptions, DifferenceKind, compare};
 use quorate_base::env::UnixMillis;
+use quorate_base::env::mutation::has_bug;
 use quorate_registry::settings::{PlacementChange, Purpose};
 
 use super::jobs::{Phase, Progress};
@@ -138,6 +140,7 @@ impl Placements {
         site: &str,
         repair: Repair,
     ) -> Result<CopyComparison, PlacementError> {
+        self.require_one_home(name, site).await?;
         let home = self.placed(name)?.1.home;
         let mut result = self.compare_at(&home, name, site, repair).await?;
         if repair == Repair::BothWays && result.differing_keys > 0 {
@@ -147,6 +150,41 @@ impl Placements {
         let change = PlacementChange::Verified { site: site.to_owned(), checked, differences };
         self.change(name, &change, &[]).await?;
         Ok(result)
+    }
+
+    /// Fails if the home, `copy` or another responding site of the bucket assumes another home or
+    /// term. Equal objects mean nothing while two sites accept writes as the home.
+    async fn require_one_home(&self, name: &str, copy: &str) -> Result<(), PlacementError> {
+        let ((bucket, placement), local) = (self.placed(name)?, self.local()?);
+        let ours = HomeView::of(&bucket, &placement);
+        let failure = |site: &str, problem: &str| {
+            PlacementError::unavailable(format!(
+                "cannot verify bucket '{name}', because site '{site}' {problem}; check 'quorate \
+                 site list' and retry"
+            ))
+        };
+        for site in placement.sites() {
+            if site == local || has_bug("verify-ignores-rival-home") {
+                continue;
+            }
+            let is_compared = site == copy || site == placement.home;
+            if !self.poll_site(site).await {
+                if is_compared {
+                    return Err(failure(site, "does not respond"));
+                }
+                continue;
+            }
+            let report = self.monitor.report(site);
+            let agrees = match report.as_ref().and_then(|it| it.deliveries.as_ref()) {
+                Some(all) => all.get(name).map_or(!is_compared, |it| it.view == ours),
+                // An earlier release reports only that it has rejected the principal's placement.
+                None => !self.sites.has_rejected(site, &bucket.name),
+            };
+            if !agrees {
+                return Err(failure(site, "has another placement of the bucket"));
+            }
+        }
+        Ok(())
     }
 
     /// Lets `site` compare a bucket with `peer`, and waits for the result.

@@ -1,0 +1,120 @@
+//! The screening of the changes that a restored site delivers before it deletes an outdated copy.
+//!
+//! A write from before the backup was usually delivered long ago, and may have been deleted since.
+//! Sending it again would resurrect it, but dropping it could lose a write that was never delivered.
+//! It is therefore sent only if the recipient has a state to merge it with, and is otherwise set aside.
+
+use quorate_base::env::UnixMillis;
+use quorate_base::env::mutation::has_bug;
+use quorate_base::types::Key;
+use quorate_catalog::{Catalog, CatalogError, DeliveryError, DeliveryRequest, VersionId};
+use quorate_registry::settings::{EventKind, Purpose};
+use quorate_registry::{BucketRecord, RegistryError};
+
+use crate::sites::SiteError;
+
+use super::queries::QUERY_TIMEOUT;
+use super::{PlacementError, Placements};
+
+/// The route that returns whether a site has an object, a version or a delete marker.
+const HAS_VERSION: &str = "placement-has-version";
+
+type VersionQuery = (String, Key, Option<VersionId>);
+
+/// Returns the modification time of a version, which is zero for a delete marker, if it exists.
+async fn modified(
+    catalog: &Catalog,
+    bucket: &BucketRecord,
+    key: &Key,
+    version: Option<VersionId>,
+) -> Result<Option<UnixMillis>, PlacementError> {
+    // The write may be from before versioning was enabled.
+    let version = version.or(bucket.is_versioned().then_some(VersionId::Null));
+    match Box::pin(catalog.get_object(bucket, key, version)).await {
+        Ok(reader) => Ok(Some(reader.head.modified)),
+        Err(CatalogError::DeleteMarker { .. }) => Ok(Some(UnixMillis(0))),
+        Err(CatalogError::NoSuchKey | CatalogError::NoSuchVersion) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+impl Placements {
+    pub(super) fn serve_version_queries(&self) {
+        self.sites.add_route(
+            HAS_VERSION,
+            |sites, _, (name, key, version): VersionQuery| async move {
+                let bucket = sites.registry().bucket(&name).ok_or(RegistryError::NoSuchBucket)?;
+                Ok(modified(sites.catalog(), &bucket, &key, version).await.map(|it| it.is_some()))
+            },
+        );
+    }
+
+    /// Returns whether a change must be discarded, because it comes from an outdated backup.
+    ///
+    /// # Errors
+    /// Returns [`DeliveryError::Retry`] while that cannot be decided.
+    #[doc(hidden)]
+    pub async fn withholds(&self, request: DeliveryRequest<'_>) -> Result<bool, DeliveryError> {
+        if !self.is_active() || has_bug("restored-changes-resent") {
+            return Ok(false);
+        }
+        Box::pin(self.screen(request))
+            .await
+            .map_err(|error| DeliveryError::Retry(error.to_string()))
+    }
+
+    async fn screen(&self, request: DeliveryRequest<'_>) -> Result<bool, PlacementError> {
+        let DeliveryRequest { subscription, change, .. } = request;
+        match subscription.purpose() {
+            Purpose::Site => self.sites.require_exchange(&subscription.target).await?,
+            Purpose::Replication => self.sites.require_current()?,
+            // An event may be repeated, and its sequencer shows that it is old.
+            Purpose::Notification | Purpose::Import => return Ok(false),
+        }
+        // The bucket of the request can be from before the recovery.
+        let bucket = self.catalog.registry().bucket_by_id(request.bucket.id);
+        match bucket.and_then(|it| self.sites.stale_until(&it)) {
+            None => Ok(false),
+            Some(until) if subscription.purpose() == Purpose::Site => {
+                self.screen_for_site(request, until).await
+            }
+            // A replication target would let the old state replace a newer one.
+            Some(until) => Ok(change.time <= until || change.summary.kind == EventKind::Existing),
+        }
+    }
+
+    async fn screen_for_site(
+        &self,
+        request: DeliveryRequest<'_>,
+        stale_until: UnixMillis,
+    ) -> Result<bool, PlacementError> {
+        let DeliveryRequest { bucket, key, change, subscription, .. } = request;
+        let (version, is_backfill) =
+            (change.summary.version, change.summary.kind == EventKind::Existing);
+        if !is_backfill && change.time > stale_until {
+            return Ok(false);
+        }
+        if modified(&self.catalog, bucket, key, version).await?.is_none_or(|it| it > stale_until) {
+            return Ok(false);
+        }
+        if is_backfill {
+            return Ok(true);
+        }
+        let query = (bucket.name.as_str(), key, version);
+        let call = self.sites.call::<_, Result<bool, PlacementError>>(
+            &subscription.target,
+            HAS_VERSION,
+            &query,
+            QUERY_TIMEOUT,
+        );
+        let is_present = match call.await {
+            // The site runs an earlier release.
+            Err(SiteError::Refused(_)) => false,
+            reply => reply??,
+        };
+        if !is_present {
+            Box::pin(self.set_aside(request)).await?;
+        }
+        Ok(!is_present)
+    }
+}

@@ -1,0 +1,131 @@
+//! The replacement of the site key when a site is removed.
+//!
+//! The removed site knows the former key, so a *request* under that key proves nothing. A site that
+//! missed the replacement instead receives the new key at the endpoints in the site list.
+//!
+//! # Invariants
+//! 1. A request under a former key changes no stored state, and its response contains no newer key.
+//! 2. A site stores its key as a former key before it replaces that key.
+//!
+//! # Failure handling
+//! - *Both sides of a network partition replace the key.* Each side offers its list under the common
+//!   former key. The recipient calls the sender's endpoints back with the offered key.
+
+use std::sync::Arc;
+
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::mutation::has_bug;
+
+use super::channel::Peer;
+use super::error::SiteError;
+use super::list::{Membership, SITES_MAX, Site, SiteKey, SiteList};
+use super::service::Sites;
+use super::sync::{STATUS_ROUTE, STATUS_TIMEOUT, SyncStatus};
+
+/// The document with the keys that other sites may still use, newest first.
+pub(super) const FORMER_KEYS_DOCUMENT: &str = "local/site-keys";
+
+/// The response to [`STATUS_ROUTE`].
+pub(super) type StatusReply = (Arc<SiteList>, SyncStatus);
+
+impl Sites {
+    pub(super) fn former_keys(&self) -> Arc<Vec<SiteKey>> {
+        self.registry().document(FORMER_KEYS_DOCUMENT).ok().flatten().unwrap_or_default()
+    }
+
+    pub(super) async fn remember_key(&self, key: &SiteKey) -> Result<(), SiteError> {
+        self.change_local(FORMER_KEYS_DOCUMENT, |keys: &mut Vec<SiteKey>| {
+            keys.retain(|other| other != key);
+            keys.insert(0, key.clone());
+            keys.truncate(SITES_MAX);
+        })
+        .await
+    }
+
+    /// Returns the key that replaces `current`.
+    pub(super) fn next_key(&self, current: &SiteKey) -> SiteKey {
+        match has_bug("removed-site-keeps-key") {
+            true => current.clone(),
+            false => SiteKey::generate(self.entropy()),
+        }
+    }
+
+    /// Sends `list` to a site under `key`.
+    pub(super) async fn offer_list(
+        &self,
+        own: &Membership,
+        (site, key): (&Site, &SiteKey),
+        list: &SiteList,
+    ) -> Result<StatusReply, SiteError> {
+        let peer = Peer { site, sender: &own.local, key };
+        Box::pin(self.call_peer(peer, STATUS_ROUTE, list, STATUS_TIMEOUT)).await
+    }
+
+    /// Exchanges the site list with a listed site, under whichever key that site uses.
+    pub(super) async fn exchange_lists(
+        &self,
+        own: &Membership,
+        site: &Site,
+    ) -> Result<StatusReply, SiteError> {
+        let first = self.offer_list(own, (site, &own.list.key), &own.list).await;
+        if !first.as_ref().is_err_and(SiteError::is_wrong_key) || has_bug("site-key-not-passed-on")
+        {
+            return first;
+        }
+        let offered = self.state.sync.lock().offered_keys.remove(&site.name);
+        for key in offered.iter().chain(self.former_keys().iter()) {
+            match self.offer_list(own, (site, key), &own.list).await {
+                Err(error) if error.is_wrong_key() => {}
+                result => return result,
+            }
+        }
+        first
+    }
+
+    /// Answers a status request that was signed with the former key `key`.
+    pub(super) fn serve_former_key(
+        &self,
+        sender: &str,
+        key: &SiteKey,
+        request: &[u8],
+    ) -> Result<Vec<u8>, SiteError> {
+        let (own, theirs) = (self.membership()?, decode_message::<SiteList>(request)?);
+        let cluster = |list: &SiteList| list.site(sender).map(|site| site.cluster.clone());
+        if cluster(&own.list) != cluster(&theirs) {
+            return Ok(encode_message(&(own.list.with_key(key), SyncStatus::default()))?);
+        }
+        if theirs.key != *key && own.list.site(sender).is_some() {
+            self.state.sync.lock().offered_keys.insert(sender.to_owned(), theirs.key);
+        }
+        Err(SiteError::Unauthenticated(format!(
+            "the site key was replaced, and site '{}' has not delivered the new key yet",
+            own.local
+        )))
+    }
+
+    /// Replaces the key if it is still `exposed`, which a principal of an earlier release does not
+    /// do. Such a principal adopts a list with a higher revision.
+    pub(super) async fn replace_exposed_key(&self, exposed: &SiteKey) -> Result<(), SiteError> {
+        const ATTEMPTS: usize = 3;
+        for _ in 0..ATTEMPTS {
+            let Ok(own) = self.membership() else { return Ok(()) };
+            if own.list.key != *exposed || own.list.principal == own.local {
+                return Ok(());
+            }
+            let principal = (own.list.require(&own.list.principal)?, exposed);
+            if let Ok((current, _)) = self.offer_list(&own, principal, &own.list).await {
+                let mut list = current.with_key(&self.next_key(exposed));
+                list.revision += 1;
+                // The next poll finds the principal under this key.
+                self.remember_key(&list.key).await?;
+                drop(self.offer_list(&own, principal, &list).await);
+            }
+            Box::pin(self.poll()).await;
+        }
+        Err(SiteError::Refused(
+            "the site was removed, but the principal has not confirmed a new site key; check \
+             'quorate site list'"
+                .to_owned(),
+        ))
+    }
+}
