@@ -26,6 +26,9 @@ impl Delivery for Deliveries {
         let unsupported = || format!("this node cannot deliver {} changes", purpose.name());
         let delivery =
             self.by_purpose.get(&purpose).ok_or_else(|| DeliveryError::Retry(unsupported()))?;
+        if self.placements.withholds(request).await? {
+            return Ok(());
+        }
         self.placements.deliver_after_sender(&**delivery, request).await
     }
 
