@@ -8,6 +8,8 @@
 
 use std::sync::Arc;
 
+use quorate_base::env::UnixMillis;
+use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::{Level, Record};
 
 use super::buckets::CreateBucket;
@@ -17,6 +19,7 @@ use super::records::{BucketName, OwnerId, check_level};
 use super::replicated_tables::{FullyReplicated, Propagation};
 use super::rows::{BucketRow, BucketState, CredentialRow};
 use super::service::Registry;
+use super::settings::{BucketSettings, Purpose};
 use super::subscriptions::check_subscriptions;
 
 impl Registry {
@@ -193,6 +196,7 @@ impl Registry {
     ) -> Result<BucketRow, RegistryError> {
         let mut settings = combine_settings(&wanted.settings, &row.settings);
         settings.apply_placement(&self.site_name().unwrap_or_default());
+        restart_backfills(&row.settings, &mut settings, self.coordinator.context().clock.wall());
         // Objects may have versions and retention periods, so neither feature is ever turned off.
         let lock = wanted.lock.or(row.lock);
         let keeps_versioning =
@@ -212,5 +216,19 @@ impl Registry {
         }
         let (owner, settings) = (wanted.owner.clone(), Arc::new(settings));
         Ok(BucketRow { owner, epoch, versioning, lock, settings, ..row.clone() })
+    }
+}
+
+/// Restarts the backfill of each site that was already subscribed when it started to fill. Such a
+/// site has deleted its copy without this site's knowledge.
+fn restart_backfills(before: &BucketSettings, after: &mut BucketSettings, now: UnixMillis) {
+    let (Some(old), Some(new)) = (&before.placement, &after.placement) else { return };
+    for site in
+        new.filling.difference(&old.filling).filter(|_| !has_bug("emptied-copy-not-refilled"))
+    {
+        let id = before.subscriptions.find(Purpose::Site, site).map(|it| it.id);
+        if let Some(subscription) = id.and_then(|id| after.subscriptions.get_mut(id)) {
+            subscription.covers_since = now;
+        }
     }
 }

@@ -96,6 +96,23 @@ def test_a_restored_site_never_serves_its_old_state_and_is_refilled(
 
 
 @pytest.mark.lengthy
+def test_a_backup_that_is_started_beside_its_site_changes_nothing(sites: SitePair) -> None:
+    bucket = sites.new_bucket("--copies", "west")
+    back_up(sites.east.cluster)
+    with contextlib.closing(Cluster(1)) as drill:
+        (clone,) = drill.nodes
+        drill.secret = sites.east.cluster.secret
+        shutil.move(f"{sites.east.data_dir}.backup", clone.data_dir)
+        clone.write_config()
+        clone.start()
+
+        eventually(lambda: "another cluster" in findings(clone).get("SITE_RESTORED", ""), "the clone names the cause")
+
+        assert not clone.healthy("ready")
+        assert report(sites.west, "site", "list")["principal"] == placement(sites.west, bucket)["home"] == "east"
+
+
+@pytest.mark.lengthy
 def test_a_partition_shows_in_the_lag_and_mutual_failovers_converge(sites: SitePair) -> None:
     bucket, nodes = sites.new_bucket("--copies", "west"), {"east": sites.east, "west": sites.west}
     # East's failover then starts a later term of the principal, in which west's failover is unknown.

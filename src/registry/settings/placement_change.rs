@@ -191,11 +191,7 @@ impl Placement {
         }
         self.replace_home(to);
         self.failed.remove(to);
-        // Active sites merge concurrent writes anyway, so the failed site needs no special
-        // handling.
-        if self.mode == PlacementMode::Follow {
-            self.failed.insert(from.to_owned(), at);
-        }
+        self.failed.insert(from.to_owned(), at);
         self.frozen = None;
         // The remaining copies may have received other changes than the new home.
         self.verified.clear();

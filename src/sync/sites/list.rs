@@ -239,6 +239,8 @@ impl Membership {
         if list.takeover != self.list.takeover {
             let latest =
                 self.list.takeover.into_iter().chain(list.takeover).max_by_key(|it| it.term);
+            let relisted = self.list.removed.iter().filter(|site| list.site(site).is_some());
+            self.lost_changes.extend(relisted.map(|site| format!("site {site} was removed")));
             self.fork = latest.map(|it| Takeover { term: list.term, ..it });
             self.reconciled_term = self.reconciled_term.min(list.term.saturating_sub(1));
         }

@@ -15,7 +15,7 @@ use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
 use quorate_cluster::tables::Level;
 use quorate_registry::Entry;
-use quorate_registry::settings::{Placement, PlacementChange, PlacementMode};
+use quorate_registry::settings::{Placement, PlacementChange};
 
 use super::list::Membership;
 
@@ -119,7 +119,7 @@ fn correct_own_role(site: &str, local: &Placement, merged: &mut Placement, now: 
         state.insert(site.to_owned());
     }
     // A planned switch would have frozen this site first.
-    if local.home == site && local.frozen.is_none() && local.mode == PlacementMode::Follow {
+    if local.home == site && local.frozen.is_none() {
         merged.failed.entry(site.to_owned()).or_insert(now);
     }
 }

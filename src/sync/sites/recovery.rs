@@ -18,7 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{UnixMillis, log};
-use quorate_catalog::{CatalogError, ListVersions, PurgeCursor, VersionEntry};
+use quorate_catalog::{
+    CatalogError, LegalHold, ListVersions, ObjectRecord, PurgeCursor, VersionEntry,
+};
 use quorate_registry::settings::{BucketSettings, Placement, PlacementChange};
 use quorate_registry::{
     BucketName, BucketRecord, Entry, EntryKey, RESTORE_DOCUMENT, RegistryError,
@@ -27,7 +29,10 @@ use quorate_registry::{
 use super::error::SiteError;
 use super::list::Membership;
 use super::service::Sites;
+use super::sync::{LISTED_MAX, READ_TIMEOUT};
 
+/// The route that returns whether the cluster at the caller's listed endpoints was restored.
+const CONFIRM_ROUTE: &str = "confirm-restore";
 /// The prefix of the documents of [`StaleCopy`]. The bucket name follows it.
 const STALE_PREFIX: &str = "local/stale-copy:";
 /// The number of versions that one listing reads.
@@ -48,6 +53,8 @@ struct StaleCopy {
 struct Witnesses {
     /// The sites that may have seen the lost state, starting with the most recent registry.
     sites: Vec<String>,
+    /// A site that has seen the lost state, but is recovering from a restore itself.
+    restored: Option<String>,
     /// The time of the latest lost mark.
     lost_until: UnixMillis,
 }
@@ -77,15 +84,33 @@ fn without_stale_copy(
     Some(next)
 }
 
+/// Returns whether an object has a legal hold, or a retention period that lasts beyond `time`.
+pub(super) fn is_locked(object: &ObjectRecord, time: UnixMillis) -> bool {
+    object.lock.hold == Some(LegalHold::On)
+        || object.lock.retention.is_some_and(|it| it.until > time)
+}
+
 impl Sites {
+    pub(super) fn add_recovery_routes(&self) {
+        self.add_route(CONFIRM_ROUTE, |sites, sender: String, (): ()| async move {
+            let own = sites.membership()?;
+            let reply = sites.call_mark(&own, own.list.require(&sender)?, None).await?;
+            if reply.is_some_and(|it| it.is_restored) {
+                return Ok(());
+            }
+            Err(SiteError::Refused(format!(
+                "another cluster is running at the endpoints of site '{sender}'; stop one of them"
+            )))
+        });
+    }
+
     /// Describes the recovery from a restore, if one is in progress.
     #[must_use]
     #[doc(hidden)]
     pub fn restore_state(&self) -> Option<String> {
         if self.registry().is_restored_site() {
-            let obstacle = self.state.sync.lock().contacts.iter().find_map(|(site, contact)| {
-                contact.result.is_err().then(|| format!("; site '{site}' does not respond"))
-            });
+            let obstacle =
+                self.state.sync.lock().recovery_error.as_ref().map(|it| format!(" ({it})"));
             return Some(format!(
                 "it serves no requests until it has caught up with all other sites{}",
                 obstacle.unwrap_or_default()
@@ -116,9 +141,16 @@ impl Sites {
     pub(super) async fn recover(&self) -> Result<(), SiteError> {
         let own = self.membership()?;
         if let Some(witnesses) = self.find_witnesses(&own).await? {
-            let decides = own.list.principal == own.local || own.list.handover_from.is_some();
-            if let Some(successor) = witnesses.sites.first().filter(|_| decides) {
-                Box::pin(self.force_promote(successor)).await?;
+            if let Some(witness) = witnesses.sites.first() {
+                // A backup that was started for a drill must not displace the running site.
+                self.call::<_, ()>(witness, CONFIRM_ROUTE, &(), READ_TIMEOUT).await?;
+                if own.list.principal == own.local || own.list.handover_from.is_some() {
+                    Box::pin(self.force_promote(witness)).await?;
+                }
+            }
+            // That site's recovery needs a principal, so this check follows the promotion.
+            if let Some(name) = &witnesses.restored {
+                return Err(SiteError::Refused(format!("site '{name}' must recover first")));
             }
             let own = self.membership()?;
             let theirs = self.manifest_of(&own, &own.list.principal).await?;
@@ -160,7 +192,7 @@ impl Sites {
     /// `None` if no site stores a lost mark.
     async fn find_witnesses(&self, own: &Membership) -> Result<Option<Witnesses>, SiteError> {
         let (mut lost_until, mut registry_times) = (None, BTreeMap::new());
-        let mut older_releases = BTreeSet::new();
+        let (mut older_releases, mut restored) = (BTreeSet::new(), None);
         for site in own.others() {
             let Some(reply) = self.call_mark(own, site, None).await? else {
                 older_releases.insert(site.name.clone());
@@ -168,18 +200,16 @@ impl Sites {
             };
             let history = self.history()?;
             let Some(mark) = reply.mark.filter(|it| !history.contains(*it)) else { continue };
-            if reply.is_restored {
-                let name = &site.name;
-                return Err(SiteError::Refused(format!(
-                    "site '{name}' must finish its own recovery first"
-                )));
-            }
             lost_until = lost_until.max(Some(mark.time));
-            registry_times.insert(site.name.clone(), reply.registry_time);
+            if reply.is_restored {
+                restored = Some(site.name.clone());
+            } else {
+                registry_times.insert(site.name.clone(), reply.registry_time);
+            }
         }
         let mut sites: Vec<String> = registry_times.keys().cloned().chain(older_releases).collect();
         sites.sort_by_key(|site| std::cmp::Reverse(registry_times.get(site).copied()));
-        Ok(lost_until.map(|lost_until| Witnesses { sites, lost_until }))
+        Ok(lost_until.map(|lost_until| Witnesses { sites, restored, lost_until }))
     }
 
     /// Changes a bucket at the principal so that this site's data is no longer used. This precedes
@@ -229,8 +259,10 @@ impl Sites {
     ) -> Result<(), SiteError> {
         let stored = self.fetch_entry(own, &EntryKey::Bucket(bucket.name.clone())).await?;
         let replaced = match &stored.entry {
-            Some(Entry::Bucket(entry)) => entry.created,
-            _ => stored.changed,
+            None => stored.changed,
+            Some(Entry::Bucket(entry)) if bucket.settings.has_site_copies() => entry.created,
+            // This may be a bucket that the site kept because the principal never had it.
+            Some(_) => return Ok(()),
         };
         let failure = |error: CatalogError| {
             SiteError::Refused(format!(
@@ -241,10 +273,11 @@ impl Sites {
         if replaced <= bucket.created.max(self.history()?.latest_until(lost_until))
             || bucket.level != Level::Strong
             || has_bug("restored-site-revives-bucket")
-            || self.may_have_writes_after(bucket, lost_until).await.map_err(failure)?
+            || self.may_have_needed_data(bucket, lost_until).await.map_err(failure)?
         {
             return Ok(());
         }
+        log::warn!(bucket = %bucket.name, "started to empty a restored bucket that was deleted");
         let disown = |settings: &mut BucketSettings| {
             settings.placement = Some(Box::new(Placement::at(&own.list.principal)));
             Ok(())
@@ -255,13 +288,17 @@ impl Sites {
         Ok(())
     }
 
-    /// Returns false only if all data of a bucket is objects from before `time`.
-    async fn may_have_writes_after(
+    /// Returns false only if all data of a bucket is unlocked objects from before `time`.
+    async fn may_have_needed_data(
         &self,
         bucket: &BucketRecord,
         time: UnixMillis,
     ) -> Result<bool, CatalogError> {
-        let is_later = |entry: &VersionEntry| matches!(entry, VersionEntry::Version(it) if it.head.modified > time);
+        let now = self.clock().wall();
+        let is_needed = |entry: &VersionEntry| {
+            let VersionEntry::Version(version) = entry else { return false };
+            version.head.modified > time || is_locked(&version.head, now)
+        };
         let mut next = Some(<_>::default());
         while let Some((after_key, after_version)) = next {
             let request = ListVersions {
@@ -272,7 +309,7 @@ impl Sites {
                 max: PAGE_VERSIONS,
             };
             let page = Box::pin(self.catalog().list_versions(bucket, &request)).await?;
-            if page.entries.iter().any(is_later) {
+            if page.entries.iter().any(is_needed) {
                 return Ok(true);
             }
             next = page.next;
@@ -286,9 +323,7 @@ impl Sites {
             "bucket {name} lacks the writes since the backup from which this site was restored"
         );
         self.change_membership(|stored| {
-            if !stored.lost_changes.contains(&change)
-                && stored.lost_changes.len() < super::sync::LISTED_MAX
-            {
+            if !stored.lost_changes.contains(&change) && stored.lost_changes.len() < LISTED_MAX {
                 stored.lost_changes.push(change.clone());
             }
             Ok(())

@@ -71,6 +71,7 @@ impl Sites {
         sites.registry().link_sites(Weak::clone(&sites.state.this) as Weak<dyn SiteLink>);
         sites.add_sync_routes();
         sites.add_history_routes();
+        sites.add_recovery_routes();
         sites.add_link_routes();
         sites.add_join_routes();
         sites.add_membership_routes();

@@ -40,6 +40,8 @@ const MANIFEST_ROUTE: &str = "manifest";
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The interval on the other nodes, which need the result only for health checks.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+/// The time for which a starting node waits for a site key that was replaced in its absence.
+const KEY_WAIT: Duration = Duration::from_secs(15);
 /// The interval while the node cannot serve requests yet.
 const STARTING_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -77,6 +79,8 @@ pub(super) struct SyncState {
     pub(super) contacts: BTreeMap<String, Contact>,
     /// The checks for a restore of this site, by the cluster ID of the other site.
     pub(super) checks: BTreeMap<String, Check>,
+    /// The reason why the latest attempt to recover from a restore failed.
+    pub(super) recovery_error: Option<SiteError>,
     /// The unverified keys that other sites claim to use.
     pub(super) offered_keys: BTreeMap<String, SiteKey>,
     /// The start of the latest synchronization that left no difference.
@@ -170,7 +174,9 @@ impl Sites {
             Box::pin(self.poll()).await;
         }
         if registry.is_restored_site() && registry.is_change_coordinator() {
-            Box::pin(self.recover()).await?;
+            let result = Box::pin(self.recover()).await;
+            self.state.sync.lock().recovery_error = result.clone().err();
+            result?;
         }
         if registry.site_hold().is_some() {
             return Ok(());
@@ -246,7 +252,7 @@ impl Sites {
         let known = state.contacts.get(&site.name).filter(|_| result.is_err());
         let since = known.map_or(now, |contact| contact.since);
         state.contacts.insert(site.name.clone(), Contact { since, result });
-        is_checked
+        is_checked || now.since(since) >= KEY_WAIT
     }
 
     /// Returns whether the latest status exchange with a site succeeded, or none has ended yet.

@@ -373,3 +373,52 @@ fn disabled_key_is_not_forwarded() {
         Ok(())
     });
 }
+
+#[test]
+fn copy_that_was_deleted_during_a_failover_is_not_served_empty() {
+    with_copies(async |all, [east, west, north]| {
+        isolate(all, west);
+        fail_over(east, west).await?;
+        set_copies(east, &["west"]).await?;
+        sleep(all, 20).await;
+        assert_eq!(show(north).await?.copies.len(), 1);
+        east.kill();
+
+        all.internet.heal();
+
+        for _ in 0..500 {
+            assert_ne!(get(north, "changed").await?, "404");
+            all.time.sleep(Duration::from_millis(20)).await;
+        }
+        assert!(
+            show(north)
+                .await?
+                .copies
+                .iter()
+                .any(|it| it.site == "north" && it.state == CopyState::Ready)
+        );
+        Ok(())
+    });
+}
+
+#[test]
+fn two_sites_recover_from_backups_of_different_ages() {
+    with_copies(async |all, [east, west, north]| {
+        let mut backups = Vec::new();
+        for site in [east, west] {
+            backups.push((site, site.cluster.cold_copy()));
+            site.start();
+            settle(all).await?;
+        }
+        overwrite_and_delete(north).await?;
+        settle(all).await?;
+
+        for (site, backup) in backups {
+            site.cluster.restore(backup);
+            site.start();
+        }
+
+        assert_eq!(settle(all).await?.home, "north");
+        expect_everywhere(all, &[]).await
+    });
+}

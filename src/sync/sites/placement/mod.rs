@@ -6,8 +6,7 @@
 //!    placement does not permit, so a stale route costs a retry and never causes a second writer.
 //! 2. A planned switch changes the home only after the frozen home has delivered every change.
 //! 3. A copy deletes its objects only after it has delivered all of its own changes.
-//! 4. A failed home receives no changes until it has delivered its own, so that a write that
-//!    conflicts with the new home can still be set aside.
+//! 4. A site accepts a state of a later term only after it has delivered its own write of that key.
 //!
 //! # Failure cases
 //! - *The node that runs a switch fails.* The freeze has a deadline, at which any site ends it.

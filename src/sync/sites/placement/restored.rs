@@ -7,11 +7,14 @@
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
-use quorate_catalog::{Catalog, CatalogError, DeliveryError, DeliveryRequest, VersionId};
-use quorate_registry::settings::{EventKind, Purpose};
+use quorate_catalog::{
+    Catalog, CatalogError, DeliveryError, DeliveryRequest, MasterKeyRef, VersionId,
+};
+use quorate_registry::settings::{EventKind, Purpose, Subscription};
 use quorate_registry::{BucketRecord, RegistryError};
 
 use crate::sites::SiteError;
+use crate::sites::recovery::is_locked;
 
 use super::queries::QUERY_TIMEOUT;
 use super::{PlacementError, Placements};
@@ -21,18 +24,37 @@ const HAS_VERSION: &str = "placement-has-version";
 
 type VersionQuery = (String, Key, Option<VersionId>);
 
-/// Returns the modification time of a version, which is zero for a delete marker, if it exists.
-async fn modified(
+/// The properties of a version that decide its fate. A delete marker has the default values.
+#[derive(Default)]
+struct Found {
+    modified: UnixMillis,
+    /// Whether setting the version aside would lose its data or its lock.
+    must_be_sent: bool,
+}
+
+fn retry(error: impl std::fmt::Display) -> DeliveryError {
+    DeliveryError::Retry(error.to_string())
+}
+
+async fn find(
     catalog: &Catalog,
     bucket: &BucketRecord,
     key: &Key,
     version: Option<VersionId>,
-) -> Result<Option<UnixMillis>, PlacementError> {
+) -> Result<Option<Found>, PlacementError> {
     // The write may be from before versioning was enabled.
     let version = version.or(bucket.is_versioned().then_some(VersionId::Null));
     match Box::pin(catalog.get_object(bucket, key, version)).await {
-        Ok(reader) => Ok(Some(reader.head.modified)),
-        Err(CatalogError::DeleteMarker { .. }) => Ok(Some(UnixMillis(0))),
+        Ok(reader) => {
+            let (head, now) = (&reader.head, catalog.coordinator().context().clock.wall());
+            let has_customer_key =
+                head.encryption.as_ref().is_some_and(|it| it.kept_by == MasterKeyRef::Client);
+            Ok(Some(Found {
+                modified: head.modified,
+                must_be_sent: has_customer_key || is_locked(head, now),
+            }))
+        }
+        Err(CatalogError::DeleteMarker { .. }) => Ok(Some(Found::default())),
         Err(CatalogError::NoSuchKey | CatalogError::NoSuchVersion) => Ok(None),
         Err(error) => Err(error.into()),
     }
@@ -44,7 +66,7 @@ impl Placements {
             HAS_VERSION,
             |sites, _, (name, key, version): VersionQuery| async move {
                 let bucket = sites.registry().bucket(&name).ok_or(RegistryError::NoSuchBucket)?;
-                Ok(modified(sites.catalog(), &bucket, &key, version).await.map(|it| it.is_some()))
+                Ok(find(sites.catalog(), &bucket, &key, version).await.map(|it| it.is_some()))
             },
         );
     }
@@ -55,32 +77,41 @@ impl Placements {
     /// Returns [`DeliveryError::Retry`] while that cannot be decided.
     #[doc(hidden)]
     pub async fn withholds(&self, request: DeliveryRequest<'_>) -> Result<bool, DeliveryError> {
-        if !self.is_active() || has_bug("restored-changes-resent") {
-            return Ok(false);
-        }
-        Box::pin(self.screen(request))
-            .await
-            .map_err(|error| DeliveryError::Retry(error.to_string()))
-    }
-
-    async fn screen(&self, request: DeliveryRequest<'_>) -> Result<bool, PlacementError> {
-        let DeliveryRequest { subscription, change, .. } = request;
-        match subscription.purpose() {
-            Purpose::Site => self.sites.require_exchange(&subscription.target).await?,
-            Purpose::Replication => self.sites.require_current()?,
-            // An event may be repeated, and its sequencer shows that it is old.
-            Purpose::Notification | Purpose::Import => return Ok(false),
-        }
-        // The bucket of the request can be from before the recovery.
-        let bucket = self.catalog.registry().bucket_by_id(request.bucket.id);
-        match bucket.and_then(|it| self.sites.stale_until(&it)) {
+        let DeliveryRequest { bucket, subscription, change, .. } = request;
+        match self.stale_for(bucket, subscription).await? {
             None => Ok(false),
             Some(until) if subscription.purpose() == Purpose::Site => {
-                self.screen_for_site(request, until).await
+                Box::pin(self.screen_for_site(request, until)).await.map_err(retry)
             }
             // A replication target would let the old state replace a newer one.
             Some(until) => Ok(change.time <= until || change.summary.kind == EventKind::Existing),
         }
+    }
+
+    /// Returns the time up to which the local data is too old to be sent to a subscription, if any.
+    ///
+    /// # Errors
+    /// Returns [`DeliveryError::Retry`] while that cannot be decided.
+    #[doc(hidden)]
+    pub async fn stale_for(
+        &self,
+        bucket: &BucketRecord,
+        subscription: &Subscription,
+    ) -> Result<Option<UnixMillis>, DeliveryError> {
+        if !self.is_active() || has_bug("restored-changes-resent") {
+            return Ok(None);
+        }
+        match subscription.purpose() {
+            Purpose::Site => {
+                self.sites.require_exchange(&subscription.target).await.map_err(retry)?
+            }
+            Purpose::Replication => self.sites.require_current().map_err(retry)?,
+            // An event may be repeated, and its sequencer shows that it is old.
+            Purpose::Notification | Purpose::Import => return Ok(None),
+        }
+        // The caller's record can be from before the recovery.
+        let bucket = self.catalog.registry().bucket_by_id(bucket.id);
+        Ok(bucket.and_then(|it| self.sites.stale_until(&it)))
     }
 
     async fn screen_for_site(
@@ -94,11 +125,14 @@ impl Placements {
         if !is_backfill && change.time > stale_until {
             return Ok(false);
         }
-        if modified(&self.catalog, bucket, key, version).await?.is_none_or(|it| it > stale_until) {
-            return Ok(false);
-        }
-        if is_backfill {
+        let found = find(&self.catalog, bucket, key, version).await?;
+        let Some(found) = found.filter(|it| it.modified <= stale_until) else { return Ok(false) };
+        // An earlier entry of this kind can be a repair of an object that the recipient lacks.
+        if is_backfill && change.time > stale_until {
             return Ok(true);
+        }
+        if found.must_be_sent {
+            return Ok(false);
         }
         let query = (bucket.name.as_str(), key, version);
         let call = self.sites.call::<_, Result<bool, PlacementError>>(

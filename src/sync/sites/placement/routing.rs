@@ -118,6 +118,8 @@ impl Placements {
         key: Option<&Key>,
         site: &str,
     ) -> Result<(), PlacementError> {
+        // Only the dispatcher screens the changes of a restored copy.
+        let key = key.filter(|_| self.sites.stale_until(bucket).is_none());
         let (clock, flush) = (self.clock(), Box::pin(self.flush(bucket, key, site)));
         timeout_at(clock, deadline_in(clock, FLUSH_MAX), flush).await.unwrap_or_else(|| {
             Err(PlacementError::unavailable(format!(
