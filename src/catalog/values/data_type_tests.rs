@@ -37,6 +37,7 @@ fn value(kind: KvType, expires: Option<u64>, bytes: Bytes) -> KvValue {
         kind,
         content_type: None,
         expires: expires.map(UnixMillis),
+        lifetimes: Vec::new(),
     })
 }
 

@@ -21,7 +21,7 @@ use crate::error::CatalogError;
 use crate::service::Catalog;
 use quorate_base::env::{NextStep, Step, UnixMillis, Worker, log, metrics};
 use quorate_base::types::Key;
-use quorate_cluster::tables::{Change, Level, ReadDetail, ReplicationError, RowKey, TableId};
+use quorate_cluster::tables::{Change, ReadDetail, ReplicationError, RowKey, TableId};
 use quorate_registry::bucket_of;
 use quorate_store::{Batch, Family, KeyRange, Visit};
 
@@ -168,6 +168,6 @@ async fn reclaim(catalog: &Catalog, entry: Vec<u8>, now: UnixMillis) -> Result<(
     }
     match row.table {
         TableId::Registers => catalog.kv().read_register((&bucket, &key)).await.map(drop),
-        _ => catalog.kv().remove_expired_siblings((&bucket, &key), Level::Strict).await,
+        _ => catalog.kv().remove_expired_siblings((&bucket, &key)).await,
     }
 }

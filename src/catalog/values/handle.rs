@@ -3,6 +3,7 @@
 use crate::service::Catalog;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
+use quorate_cluster::membership::facts::SITE_MERGE_REVISION;
 use quorate_cluster::tables::Coordinator;
 use quorate_registry::{BucketRecord, Registry};
 
@@ -22,6 +23,12 @@ impl KvStore<'_> {
     #[doc(hidden)]
     pub fn now(self) -> UnixMillis {
         self.coordinator.context().time_of_day()
+    }
+
+    /// Returns whether every member can read lifetimes and replicated entries.
+    #[doc(hidden)]
+    pub fn supports_replication(self) -> bool {
+        matches!(self.coordinator.member_below(SITE_MERGE_REVISION), Ok(None))
     }
 }
 

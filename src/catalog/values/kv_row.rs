@@ -18,14 +18,13 @@ use serde::{Deserialize, Serialize};
 use quorate_base::causality::{CausalContext, Dot, HybridTime, Siblings, Stamp};
 use quorate_base::codec::{Field, Format, decode_message};
 use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::env::{UnixMillis, metrics, probe};
+use quorate_base::env::{metrics, probe};
 use quorate_base::types::BucketId;
 use quorate_cluster::tables::{Record, TableId, Version};
 
 use super::data_types::KV_SET_MEMBERS_MAX;
 use super::sibling_update::{SiblingUpdate, is_set_marker};
-use super::state::LiveValue;
-use super::value::{ATTRIBUTES_FORMAT, KvType, KvValue};
+use super::value::{ATTRIBUTES_FORMAT, KvType, KvValue, MERGE_FORMAT};
 
 static REJECTED_WRITES: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
@@ -100,7 +99,7 @@ pub(crate) struct KvRow {
 impl Format for KvRow {
     const NAME: &'static str = "key-value row";
     const NUMBER: u16 = 1;
-    const NEWEST: u16 = ATTRIBUTES_FORMAT;
+    const NEWEST: u16 = MERGE_FORMAT;
 
     fn number(&self) -> u16 {
         let formats = self.values().map(|(_, value)| value.format());
@@ -135,32 +134,6 @@ impl KvRow {
 
     pub(super) fn has_sibling(&self, dot: Dot) -> bool {
         self.siblings.binary_search_by_key(&dot, |sibling| sibling.dot).is_ok()
-    }
-
-    /// Returns the expiry time of the key's counter or set, which its latest update determines.
-    pub(super) fn expiry_of_type(&self, kind: KvType) -> Option<UnixMillis> {
-        let values = self.values().filter(|(_, it)| kind != KvType::Bytes && it.kind() == kind);
-        values.max_by_key(|(sibling, _)| (sibling.stamp, sibling.dot))?.1.expires()
-    }
-
-    /// Returns the values that have not expired at `now`, ordered by dot.
-    pub(super) fn live(&self, now: UnixMillis) -> impl Iterator<Item = LiveValue<'_>> {
-        let [counter, set] = [KvType::Counter, KvType::Set].map(|kind| self.expiry_of_type(kind));
-        self.values().filter_map(move |(sibling, value)| {
-            let expires = match value.kind() {
-                KvType::Bytes => value.expires(),
-                KvType::Counter => counter,
-                KvType::Set => set,
-            };
-            let live = LiveValue { dot: sibling.dot, stamp: sibling.stamp, value, expires };
-            expires.is_none_or(|expires| now < expires).then_some(live)
-        })
-    }
-
-    /// Removes the values that have expired at `now`. The version vector still covers them.
-    pub(super) fn remove_expired(&mut self, now: UnixMillis) {
-        let live: Vec<Dot> = self.live(now).map(|live| live.dot).collect();
-        self.siblings.retain(|it| it.value.is_none() || live.binary_search(&it.dot).is_ok());
     }
 
     /// Returns the number and the total size of the siblings that belong to a counter or a set.

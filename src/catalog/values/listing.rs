@@ -28,6 +28,8 @@ pub const KV_PAGE_BYTES_MAX: usize = 4 << 20;
 const READS_MAX: usize = 8;
 /// The maximum number of scans that fill one page, unless the page is still empty.
 const SCANS_MAX: usize = 9;
+/// The number of records that background work reads at once.
+const RECORDS_PER_PAGE: usize = 256;
 
 /// A request for one page of keys.
 #[derive(Clone, Debug, Default)]
@@ -240,6 +242,51 @@ impl KvStore<'_> {
         Ok(Some(KvListed::Key(key, summary, state)))
     }
 
+    /// Deletes the expired counters and sets that reads only hide.
+    async fn delete_hidden_keys(self, bucket: &BucketRecord) -> Result<(), CatalogError> {
+        let mut from = Some(Bytes::new());
+        while let Some(start) = from {
+            let (records, next) = self.scan_records(bucket, "", start).await?;
+            for (key, record) in records {
+                if let KeyRecord::Siblings(row) = &record
+                    && record.live(self.now()).is_empty()
+                {
+                    self.delete_expired((bucket, &key), row, Level::Strict).await?;
+                }
+            }
+            from = next;
+        }
+        Ok(())
+    }
+
+    /// Reads one page of the keys that store a value, without the bytes of the values. Also returns
+    /// the start of the next page.
+    pub(super) async fn scan_records(
+        self,
+        bucket: &BucketRecord,
+        prefix: &str,
+        from: Bytes,
+    ) -> Result<(Vec<(Key, KeyRecord)>, Option<Bytes>), CatalogError> {
+        let (table, level) = match bucket.settings.kv {
+            KvMode::Siblings => (TableId::Kv, Level::Strict),
+            KvMode::Strong => (TableId::Registers, Level::Strong),
+        };
+        let prefix = Bytes::copy_from_slice(prefix.as_bytes());
+        let (from, max) = (from.max(prefix.clone()), RECORDS_PER_PAGE);
+        let (slices, n, shown) = (shards(bucket), bucket.n.into(), ScanVisibility::Ordinary);
+        let query =
+            ScanQuery { table, slices, prefix, delimiter: None, from, max, n, level, shown };
+        let page = Box::pin(self.scan_forward(&query, None, ReadDetail::Record)).await?;
+        let mut records = Vec::new();
+        for entry in page.entries {
+            let ScanEntry::Row { sort, record } = entry else { continue };
+            let key = Key::new(sort)
+                .map_err(|error| CatalogError::Internal { reason: error.to_string() })?;
+            records.push((key, KeyRecord::decode(table, &record)?));
+        }
+        Ok((records, page.next))
+    }
+
     /// Deletes a bucket like [`Registry::delete_bucket`](quorate_registry::Registry::delete_bucket).
     /// Expired keys do not prevent the deletion.
     ///
@@ -256,6 +303,10 @@ impl KvStore<'_> {
         let listing = KvListing { scan, ..KvListing::default() };
         let page = Box::pin(self.list(bucket, Level::Strict, listing)).await;
         let has_keys = page.is_ok_and(|page| !page.entries.is_empty());
+        if !has_keys && bucket.settings.kv == KvMode::Siblings {
+            // After a failure, the registry finds that the bucket is not empty.
+            drop(Box::pin(self.delete_hidden_keys(bucket)).await);
+        }
         self.registry.delete_bucket(bucket).await.map_err(|error| {
             let message = (has_keys && error == RegistryError::BucketNotEmpty).then(|| {
                 format!(

@@ -12,16 +12,17 @@
 //!    lost its row is never used again, so this also holds after a purge, a handoff or a restart.
 //! 3. A replica never reads the bytes of a value, so they can be encrypted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use quorate_base::causality::{Dot, Siblings};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
 use quorate_base::env::{UnixMillis, probe};
 use quorate_cluster::tables::Version;
 
 use super::kv_row::{KvRow, KvSibling};
+use super::state::LiveValue;
 use super::value::{KvType, KvValue};
 
 /// The part of a request that describes the gateway's read. It is never stored.
@@ -37,6 +38,9 @@ pub(crate) struct SiblingUpdate {
     /// The gateway's time, at which expired siblings are removed.
     #[serde(rename = "t")]
     pub(super) now: UnixMillis,
+    /// Whether an expired counter or set stays in the row. This needs every member to know lifetimes.
+    #[serde(rename = "l", default)]
+    pub(super) has_lifetimes: bool,
 }
 
 /// The sum of the new increment and of one actor's earlier siblings.
@@ -66,22 +70,33 @@ impl SiblingUpdate {
         let retained = self.retained.into_iter().map(|it| (it.dot, (it.stamp, it.value)));
         let mut values: Vec<_> = request.siblings.iter().map(|it| it.value.clone()).collect();
         let mut row = request.with_set(own.merge(Siblings::new(retained, seen)), version);
-        row.remove_expired(self.now);
+        let removed = match self.has_lifetimes && !has_bug("stale-update-removes-expired") {
+            true => row.disposable(self.now),
+            false => row.expired(self.now).map(|it| it.dot).collect(),
+        };
+        row.siblings.retain(|sibling| !removed.contains(&sibling.dot));
 
         let kind = values.iter().flatten().next().map_or(KvType::Bytes, KvValue::kind);
-        let inherited = row.expiry_of_type(kind);
-        if let Some(sum) = self.sums.into_iter().find(|sum| sum.is_applicable(&row)) {
+        let is_part = |it: &LiveValue<'_>| kind != KvType::Bytes && it.value.kind() == kind;
+        let parts: Vec<_> = row.live(self.now).filter(is_part).collect();
+        let inherited = parts.iter().max_by_key(|it| (it.stamp, it.dot)).and_then(|it| it.expires);
+        let parts: BTreeSet<Dot> = parts.iter().map(|it| it.dot).collect();
+        let lifetimes = row.lifetimes_for(kind, self.now);
+        if let Some(sum) = self.sums.into_iter().find(|sum| sum.is_applicable(&row, &parts)) {
             probe::sometimes("an actor replaces its increments with their sum");
             row.siblings.retain(|sibling| !sum.dots.contains(&sibling.dot));
             values = vec![Some(sum.value)];
         }
-        let is_replaced = |value: &KvValue| kind == KvType::Set && is_set_marker(value);
-        row.siblings.retain(|sibling| sibling.value.as_ref().is_some_and(|it| !is_replaced(it)));
+        let is_replaced = |dot, value: &KvValue| parts.contains(&dot) && is_set_marker(value);
+        row.siblings.retain(|sibling| {
+            sibling.value.as_ref().is_some_and(|it| !is_replaced(sibling.dot, it))
+        });
 
         let mut dot = row.version.dot;
         for mut value in values {
             if let Some(attributes) = value.as_mut().and_then(|value| value.attributes.as_mut()) {
                 attributes.expires = attributes.expires.or(inherited);
+                attributes.lifetimes.clone_from(&lifetimes);
             }
             row.siblings.push(KvSibling { dot, stamp: row.version.stamp, value });
             row.version.seen.add(dot);
@@ -95,11 +110,11 @@ impl SiblingUpdate {
 
 impl CounterSum {
     /// Returns whether the actor that has assigned the version of `row` may use this sum.
-    fn is_applicable(&self, row: &KvRow) -> bool {
+    fn is_applicable(&self, row: &KvRow, live: &BTreeSet<Dot>) -> bool {
         let is_own = |dot: &Dot| {
             dot.actor == row.version.dot.actor || is_planted(Mutation::SumForeignIncrements)
         };
-        self.dots.iter().all(|dot| is_own(dot) && row.has_sibling(*dot))
+        self.dots.iter().all(|dot| is_own(dot) && live.contains(dot))
     }
 }
 

@@ -1,11 +1,9 @@
 //! Reads and writes of keys with siblings, which use the quorum path.
 //!
 //! # Invariants
-//! 1. A key whose values have all expired is reported as absent only after its tombstone has reached
-//!    the write quorum, so a node with a slower clock cannot bring the key back.
-//! 2. An update of a counter or a set is sent once. It is repeated only after an error that proves
+//! 1. An update of a counter or a set is sent once. It is repeated only after an error that proves
 //!    that no replica stored it.
-//! 3. A write that carries the result of a read starts before that read, so the fence of a tombstone
+//! 2. A write that carries the result of a read starts before that read, so the fence of a tombstone
 //!    purge rejects it if the read is too old.
 
 use std::collections::BTreeSet;
@@ -17,16 +15,14 @@ use crate::row_keys::kv_row;
 use crate::service::{ReplicationParams, read_row};
 use quorate_base::causality::{CausalContext, Dot, HybridTime};
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::env::{UnixMillis, probe};
+use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_cluster::tables::{
-    Level, NewWrite, Outcome, ReadDetail, Record as _, ReplicationError, ServiceLevel,
+    Level, NewWrite, Outcome, ReadDetail, ReplicationError, ServiceLevel,
 };
 use quorate_registry::{BucketRecord, NamedKey};
 
 use super::data_types::{check_members, decode_amount, encode_amount, incremented, member_of};
-use super::expiry::EXPIRED_KEYS;
 use super::handle::{KeyInBucket, KvStore};
 use super::kv::KvBase;
 use super::kv_row::{KvRow, KvSibling};
@@ -63,18 +59,16 @@ impl Edits {
             let sibling = |value| KvSibling { dot, stamp, value: Some(value) };
             request.siblings = self.added.into_iter().map(sibling).collect();
         }
-        let mut retained = read.map_or_else(Vec::new, |mut read| {
-            read.remove_expired(now);
-            read.siblings
-        });
+        let mut retained = read.map_or_else(Vec::new, |read| read.siblings);
         retained.retain(|sibling| !self.removed.contains(&sibling.dot));
-        request.update = Some(Box::new(SiblingUpdate { retained, sums: self.sums, now }));
+        request.update =
+            Some(Box::new(SiblingUpdate { retained, sums: self.sums, now, has_lifetimes: true }));
         request
     }
 }
 
 impl KvStore<'_> {
-    async fn read_sibling_row(
+    pub(super) async fn read_sibling_row(
         self,
         (bucket, key): KeyInBucket<'_>,
         level: Level,
@@ -83,42 +77,6 @@ impl KvStore<'_> {
         let replication = ReplicationParams { n, level };
         let read = read_row(self.coordinator, &row, replication, ReadDetail::Record).await?;
         Ok((read.row, read.served))
-    }
-
-    /// Reads a key, and deletes it first if all its values have expired. Also returns the time at
-    /// which that was checked.
-    pub(super) async fn read_siblings(
-        self,
-        name: KeyInBucket<'_>,
-        level: Level,
-    ) -> Result<(Option<KvRow>, ServiceLevel, UnixMillis), CatalogError> {
-        let (row, served) = self.read_sibling_row(name, level).await?;
-        let now = self.now();
-        let is_expired = |row: &&KvRow| {
-            !row.is_tombstone()
-                && row.live(now).next().is_none()
-                && !is_planted(Mutation::ExpiryNotRecorded)
-        };
-        let Some(expired) = row.as_ref().filter(is_expired) else { return Ok((row, served, now)) };
-        probe::sometimes("a read deletes an expired key with siblings");
-        let request = KvRow::from_request((name.0.id, name.0.epoch), expired.context(), None);
-        let (row, _) = Box::pin(self.send(name, request, (level, self.start()))).await?;
-        EXPIRED_KEYS.inc();
-        Ok((Some(row), served, now))
-    }
-
-    /// Removes the expired siblings of a key, even if the key has other values.
-    pub(super) async fn remove_expired_siblings(
-        self,
-        name: KeyInBucket<'_>,
-        level: Level,
-    ) -> Result<(), CatalogError> {
-        let begun = self.start();
-        let (row, _, now) = self.read_siblings(name, level).await?;
-        if row.as_ref().is_some_and(|row| row.live(now).count() < row.values().count()) {
-            self.send(name, Edits::default().request(name.0, row, now), (level, begun)).await?;
-        }
-        Ok(())
     }
 
     pub(super) async fn write_siblings(
@@ -194,7 +152,7 @@ impl KvStore<'_> {
             })
         });
         let mut removed: BTreeSet<Dot> = copies.map(|copy| copy.dot).collect();
-        let has_hidden = !removed.is_empty() || row.live(now).count() < row.values().count();
+        let has_hidden = !removed.is_empty() || !row.disposable(now).is_empty();
         if !has_hidden || self.registry.require_outbox_support("merging siblings").is_err() {
             return Ok(None);
         }
@@ -220,6 +178,12 @@ impl KvStore<'_> {
             matches!(&write.change, KvChange::Members { remove, .. } if !remove.is_empty());
         let needs_read = removes || write.conditions.if_match.is_some();
         let (row, now) = match self.read_siblings(name, write.level).await {
+            // Without lifetimes, the update removes the expired siblings, so a majority must agree.
+            Ok((Some(row), _, now))
+                if row.renewable_expiry(now).is_some() && !self.supports_replication() =>
+            {
+                (Box::pin(self.read_sibling_row(name, Level::Strict)).await?.0, now)
+            }
             Ok((row, _, now)) => (row, now),
             // A write can succeed on fallback nodes, although a read needs a replica.
             Err(CatalogError::Unavailable { .. }) if !needs_read => (None, self.now()),
@@ -267,18 +231,21 @@ impl KvStore<'_> {
         }
     }
 
-    fn start(self) -> HybridTime {
+    pub(super) fn start(self) -> HybridTime {
         self.coordinator.context().now()
     }
 
     /// Sends a request to the replicas. Retries once if the bucket changed concurrently.
-    async fn send(
+    pub(super) async fn send(
         self,
         (bucket, key): (&BucketRecord, &Key),
         mut request: KvRow,
         (level, begun): (Level, HybridTime),
     ) -> Result<ServedRow, CatalogError> {
         let (row, n) = (kv_row(bucket, key), usize::from(bucket.n));
+        if let Some(update) = &mut request.update {
+            update.has_lifetimes = self.supports_replication();
+        }
         let mut may_retry = true;
         loop {
             let record = encode_format(&request)?.into();

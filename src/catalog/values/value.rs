@@ -12,6 +12,8 @@ const ENCRYPTED_FORMAT: u16 = 2;
 /// The format number of a row with [`Attributes`]. An older release must reject such a row, because
 /// it would serve expired values and misread counters and sets.
 pub(super) const ATTRIBUTES_FORMAT: u16 = 3;
+/// The format number of a row with lifetimes or with the state of its replication.
+pub(super) const MERGE_FORMAT: u16 = crate::rows::OUTBOX_FORMAT;
 
 /// The type of the data under a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +50,10 @@ pub(crate) struct Attributes {
     /// The time from which the value is absent.
     #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
     pub(crate) expires: Option<UnixMillis>,
+    /// The [lifetimes](super::lifetimes) whose expiry time this update of a counter or a set
+    /// determines. The value belongs to the first one. An empty list stands for the lifetime zero.
+    #[serde(rename = "l", default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) lifetimes: Vec<u64>,
 }
 
 fn is_bytes(kind: &KvType) -> bool {
@@ -167,6 +173,7 @@ impl KvValue {
     /// Returns the lowest format number of a row that contains this value.
     pub(super) const fn format(&self) -> u16 {
         match (&self.attributes, self.generation) {
+            (Some(attributes), _) if !attributes.lifetimes.is_empty() => MERGE_FORMAT,
             (Some(_), _) => ATTRIBUTES_FORMAT,
             (None, Some(_)) => ENCRYPTED_FORMAT,
             (None, None) => 1,

@@ -234,7 +234,7 @@ impl KvStore<'_> {
             let start = node.clocks.agreed(node.clock.wall(), node.clock.monotonic());
             UnixMillis(start.0.saturating_add(millis))
         });
-        Ok(Attributes { kind, content_type: content_type.cloned(), expires })
+        Ok(Attributes { kind, content_type: content_type.cloned(), expires, lifetimes: Vec::new() })
     }
 
     /// Reserves the amount by which `write` enlarges the bucket. A write that adds nothing is allowed

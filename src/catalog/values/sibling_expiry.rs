@@ -1,0 +1,113 @@
+//! The removal of expired values from keys with siblings.
+//!
+//! # Invariants
+//! 1. A key whose opaque values have all expired is reported as absent only after its tombstone has
+//!    reached the write quorum, so a node with a slower clock cannot bring the key back.
+//! 2. An expired counter or set is removed only after a read of all its replicas, because any of
+//!    them can hold an acknowledged renewal (I13). Until then it is only hidden.
+
+use std::time::Duration;
+
+use crate::error::CatalogError;
+use crate::row_keys::kv_row;
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::{UnixMillis, deadline_in, probe, timeout_at};
+use quorate_cluster::tables::{Level, ReplicaSet, ServiceLevel};
+
+use super::expiry::EXPIRED_KEYS;
+use super::handle::{KeyInBucket, KvStore};
+use super::kv_row::KvRow;
+use super::siblings::Edits;
+
+/// The time for which the confirmation of an expiry waits for the slowest replica.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
+
+fn has_only_expired(row: &KvRow, now: UnixMillis) -> bool {
+    row.values().next().is_some() && row.live(now).next().is_none()
+}
+
+impl KvStore<'_> {
+    /// Reads a key, and deletes it first if all its values are known to have expired. Also returns
+    /// the time at which that was checked.
+    pub(super) async fn read_siblings(
+        self,
+        name: KeyInBucket<'_>,
+        level: Level,
+    ) -> Result<(Option<KvRow>, ServiceLevel, UnixMillis), CatalogError> {
+        let (mut row, served) = self.read_sibling_row(name, level).await?;
+        let now = self.now();
+        if let Some(row) = row.as_mut().filter(|row| has_only_expired(row, now))
+            && !is_planted(Mutation::ExpiryNotRecorded)
+            && Box::pin(self.confirm_expiry(name, row, now)).await
+            && has_only_expired(row, now)
+        {
+            probe::sometimes("a read deletes an expired key with siblings");
+            *row = Box::pin(self.delete_expired(name, row, level)).await?;
+        }
+        Ok((row, served, now))
+    }
+
+    /// Removes the expired siblings of a key, even if the key has other values.
+    pub(super) async fn remove_expired_siblings(
+        self,
+        name: KeyInBucket<'_>,
+    ) -> Result<(), CatalogError> {
+        let (begun, now, level) = (self.start(), self.now(), Level::Strict);
+        let Some(mut row) = self.read_sibling_row(name, level).await?.0 else { return Ok(()) };
+        let removed = match Box::pin(self.confirm_expiry(name, &mut row, now)).await {
+            true if has_only_expired(&row, now) => {
+                return self.delete_expired(name, &row, level).await.map(drop);
+            }
+            true => row.expired(now).map(|it| it.dot).collect(),
+            false => row.disposable(now),
+        };
+        if !removed.is_empty() {
+            let request = Edits { removed, ..Edits::default() }.request(name.0, Some(row), now);
+            self.send(name, request, (level, begun)).await?;
+        }
+        Ok(())
+    }
+
+    /// Replaces all siblings of `row` with a tombstone.
+    pub(super) async fn delete_expired(
+        self,
+        name: KeyInBucket<'_>,
+        row: &KvRow,
+        level: Level,
+    ) -> Result<KvRow, CatalogError> {
+        let request = KvRow::from_request((name.0.id, name.0.epoch), row.context(), None);
+        let (row, _) = self.send(name, request, (level, self.start())).await?;
+        EXPIRED_KEYS.inc();
+        Ok(row)
+    }
+
+    /// Brings `row` up to date if it may lack a renewal, and returns whether the values that are
+    /// expired afterwards may be removed.
+    async fn confirm_expiry(self, name: KeyInBucket<'_>, row: &mut KvRow, now: UnixMillis) -> bool {
+        if row.renewable_expiry(now).is_none() || has_bug("stale-read-removes-expired") {
+            return true;
+        }
+        if !self.are_all_replicas_up(name) {
+            return false;
+        }
+        let (clock, read) =
+            (&*self.coordinator.context().clock, self.read_sibling_row(name, Level::All));
+        let read =
+            timeout_at(clock, deadline_in(clock, CONFIRMATION_TIMEOUT), Box::pin(read)).await;
+        let Some(Ok((Some(complete), ServiceLevel { degraded: false, .. }))) = read else {
+            return false;
+        };
+        *row = complete;
+        true
+    }
+
+    fn are_all_replicas_up(self, (bucket, key): KeyInBucket<'_>) -> bool {
+        self.coordinator.layout().is_ok_and(|layout| {
+            let replicas = ReplicaSet::of(&layout, kv_row(bucket, key).partition(&layout));
+            replicas
+                .owners(usize::from(bucket.n))
+                .iter()
+                .all(|node| self.coordinator.is_live(*node))
+        })
+    }
+}
