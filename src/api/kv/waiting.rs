@@ -7,10 +7,14 @@
 //! 1. A reader is answered only from reads that started after it arrived, and after the subscription.
 //! 2. A reader holds no value while it waits. The responses that are being sent have a byte limit.
 //! 3. A group runs one read at a time, and the node runs at most [`READS_MAX`].
+//! 4. The response after a timeout comes from a read that started after the timeout.
 //!
 //! # Failure cases
 //! - *A notification is lost.* Each group also polls, at a rate that the whole node shares.
-//! - *A read fails.* Only new readers receive the error. The others keep waiting.
+//! - *A read fails.* All readers receive the error, because they could miss a change. If the node
+//!   is only busy, the readers that have had their first read keep waiting.
+//! - *The node is cut off.* Reads at a low level still succeed, but no change can arrive. Readers
+//!   that would have to wait receive an error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +25,7 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, oneshot};
 
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
 use quorate_base::types::{BucketId, Key};
 use quorate_catalog::{Catalog, CatalogError, KvTag, KvTags};
@@ -148,6 +153,10 @@ fn slow_down(message: impl Into<String>) -> KvError {
     KvError::new(Kind::SlowDown, message.into()).outcome(Outcome::None)
 }
 
+fn unavailable(message: &'static str) -> KvError {
+    KvError::new(Kind::Unavailable, message).outcome(Outcome::None)
+}
+
 impl WaitingReads {
     /// Creates the state for a node that accepts `readers_max` waiting readers.
     pub(super) fn new(catalog: Catalog, readers_max: usize) -> Arc<Self> {
@@ -170,7 +179,7 @@ impl WaitingReads {
     /// response.
     ///
     /// # Errors
-    /// Returns the error of the first read, or `slow_down` if the node has too many readers.
+    /// Returns the error of a read, or `slow_down` if the node has too many readers.
     pub(super) async fn wait(
         self: &Arc<Self>,
         (hub, account): (&WatchHub, &OwnerId),
@@ -183,17 +192,39 @@ impl WaitingReads {
                 usage.total_usage, usage.caller_usage
             ))
         })?;
-        let deadline = deadline_in(self.clock(), wait);
-        let ((unchanged, first_read), (changed, change)) = (oneshot::channel(), oneshot::channel());
-        let reader = Reader { if_none_match, unchanged: Some(unchanged), changed };
-        let _registration = self.register(hub, key, reader);
-        let response = match first_read.await {
-            Ok(unchanged) => {
-                timeout_at(self.clock(), deadline, change).await.unwrap_or(Ok(unchanged))
-            }
-            Err(_) => change.await,
-        };
-        Arc::unwrap_or_clone(response.map_err(|_| slow_down(WatchError::Closed.to_string()))?)
+        let (deadline, mut registration) = (deadline_in(self.clock(), wait), None);
+        loop {
+            let is_last_read =
+                self.clock().monotonic() >= deadline || has_bug("wait-trusts-first-read");
+            let ((unchanged, first_read), (changed, change)) =
+                (oneshot::channel(), oneshot::channel());
+            let reader = Reader {
+                if_none_match: if_none_match.clone(),
+                unchanged: Some(unchanged),
+                changed,
+            };
+            // The earlier registration keeps the group and its subscription alive until here.
+            drop(registration.replace(self.register(hub, key.clone(), reader)));
+            let response = match first_read.await {
+                Ok(unchanged) => match timeout_at(self.clock(), deadline, change).await {
+                    Some(response) => response,
+                    None if is_last_read => Ok(unchanged),
+                    None => continue,
+                },
+                Err(_) => change.await,
+            };
+            let response = response.map_err(|_| slow_down(WatchError::Closed.to_string()))?;
+            return Arc::unwrap_or_clone(response);
+        }
+    }
+
+    /// Returns whether at least half of the members appear to be down.
+    fn is_cut_off(&self) -> bool {
+        let coordinator = self.catalog.coordinator();
+        coordinator.layout().is_ok_and(|layout| {
+            let members = layout.members().iter().filter(|it| !layout.course().is_out(it.node));
+            2 * members.clone().filter(|it| coordinator.is_live(it.node)).count() <= members.count()
+        })
     }
 
     fn register(
@@ -252,6 +283,9 @@ impl WaitingReads {
                 return Ok(());
             }
             let bucket = current_bucket()?;
+            if !bucket.settings.is_home() {
+                return Err(unavailable("the bucket has moved to another site; retry the request"));
+            }
             metrics::WAIT_READS.with_label_values(&[cause]).inc();
             let started = self.clock().monotonic();
             let (arrived_before, observation) = self.observe(&bucket, key).await;
@@ -328,6 +362,15 @@ impl WaitingReads {
             Err(error) => (Err(error.clone()), Err(error.clone())),
         };
         let (response, not_modified) = (Arc::new(response), Arc::new(not_modified));
+        let isolation = (key.1.is_sloppy()
+            && self.is_cut_off()
+            && !has_bug("wait-trusts-first-read"))
+        .then(|| {
+            Arc::new(Err(unavailable(
+                "cannot wait for a change, because this node does not reach a majority of the \
+                 cluster; use another node",
+            )))
+        });
         let mut groups = self.groups.lock();
         let Some(group) = groups.by_key.get_mut(key) else { return };
         let mut finished = Vec::new();
@@ -335,19 +378,25 @@ impl WaitingReads {
             let condition = reader.if_none_match.as_ref();
             let is_waiting = match &observation {
                 Ok(observation) => observation.is_unchanged(condition),
-                Err(_) => reader.unchanged.is_none(),
+                Err(error) => {
+                    reader.unchanged.is_none()
+                        && (error.kind == Kind::SlowDown || has_bug("wait-trusts-first-read"))
+                }
             };
             if !is_waiting {
-                finished.push(*id);
+                finished.push((*id, &response));
+            } else if let Some(error) = &isolation {
+                finished.push((*id, error));
             } else if let Some(unchanged) = reader.unchanged.take() {
                 let fallback = if condition.is_some() { &not_modified } else { &response };
                 drop(unchanged.send(Arc::clone(fallback)));
             }
         }
-        let finished: Vec<_> = finished.iter().filter_map(|id| group.readers.remove(id)).collect();
+        let finished: Vec<_> =
+            finished.iter().filter_map(|(id, it)| Some((group.readers.remove(id)?, *it))).collect();
         drop(groups);
-        for reader in finished {
-            drop(reader.changed.send(Arc::clone(&response)));
+        for (reader, response) in finished {
+            drop(reader.changed.send(Arc::clone(response)));
         }
     }
 
@@ -380,6 +429,10 @@ impl WaitingReads {
     /// Waits for `delay`, and then for a turn among the polls of this node.
     async fn poll_after(&self, delay: Duration) {
         self.clock().sleep(delay).await;
+        // The readers must learn this promptly, however many groups wait for a turn.
+        if self.is_cut_off() {
+            return;
+        }
         let _turn = self.poll_turn.lock().await;
         self.clock().sleep(POLL_SPACING).await;
     }
