@@ -38,6 +38,7 @@ impl BucketContents {
         table: TableId,
         level: Level,
     ) -> Result<bool, ReplicationError> {
+        let is_key_value = matches!(table, TableId::Kv | TableId::Registers);
         let mut from = Bytes::new();
         loop {
             let query = ScanQuery {
@@ -51,10 +52,10 @@ impl BucketContents {
                 n: usize::from(bucket.n),
                 level,
                 // Include delete markers, because they may hide older versions.
-                shown: ScanVisibility::All,
+                shown: if is_key_value { ScanVisibility::Ordinary } else { ScanVisibility::All },
             };
             let page = self.0.scan(&query).await?;
-            if page.entries.iter().any(|entry| is_content(bucket, table, entry)) {
+            if page.entries.iter().any(|entry| is_key_value || is_content(bucket, table, entry)) {
                 return Ok(false);
             }
             match page.next {

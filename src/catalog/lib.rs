@@ -23,6 +23,7 @@ mod classes;
 mod compat;
 mod condition;
 mod contents;
+mod delivery_marks;
 mod delivery_state;
 mod delivery_watermarks;
 mod encoding_policy;
@@ -138,7 +139,10 @@ pub use exact_replication::{
 };
 pub use key_generation::vault_key_version;
 pub use kms_attributes::{is_managed_key_id, key_name_of_id};
-pub use values::{KV_PAGE_BYTES_MAX, KvListed, KvListedPage, KvListing};
+pub use values::{
+    ENTRY_BYTES_MAX, ENTRY_COVERAGE_PREFIX, EntryDelivery, EntryOutcome, KV_PAGE_BYTES_MAX,
+    KvListed, KvListedPage, KvListing, LostEntry, OutgoingEntry, ReceivedEntry,
+};
 
 #[cfg(test)]
 #[path = "../../tests/fuzz/catalog.rs"]

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use quorate_base::codec::decode_format;
+use quorate_base::codec::{decode_format, decode_message};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::BucketId;
 use quorate_cluster::tables::{RowKey, TableId};
@@ -17,6 +17,7 @@ use quorate_registry::bucket_of;
 use quorate_registry::settings::SubscriptionId;
 use quorate_store::{Batch, Family, KeyRange, Rows, StoreError, Visit};
 
+use super::delivery_marks::outbox_of_siblings;
 use super::rows::{OUTBOX_FORMAT, ObjectRow, Outbox, VersionRow};
 
 /// The key prefix of the index in [`Family::Local`].
@@ -80,6 +81,13 @@ impl IndexEntry {
     }
 }
 
+/// The only field of a register that the index needs.
+#[derive(Deserialize)]
+struct RegisterOutbox {
+    #[serde(rename = "o", default)]
+    outbox: Option<Box<Outbox>>,
+}
+
 /// Returns the outbox of an encoded record. Records of other formats are not decoded, so rows
 /// without an outbox cost nothing here.
 pub(super) fn outbox_in(table: TableId, record: &[u8]) -> Option<Box<Outbox>> {
@@ -89,6 +97,8 @@ pub(super) fn outbox_in(table: TableId, record: &[u8]) -> Option<Box<Outbox>> {
     match table {
         TableId::Objects => decode_format::<ObjectRow>(record).ok()?.outbox,
         TableId::Versions => decode_format::<VersionRow>(record).ok()?.outbox,
+        TableId::Registers => decode_message::<RegisterOutbox>(record.get(2..)?).ok()?.outbox,
+        TableId::Kv => outbox_of_siblings(record.get(2..)?),
         _ => None,
     }
 }

@@ -101,6 +101,8 @@ pub(super) struct OutboxState {
     pub(super) target_backlogs: ArcSwap<Vec<TargetBacklog>>,
     /// The targets whose backlog has reached its limit.
     pub(super) overflowing: ArcSwap<BTreeMap<String, OverflowPolicy>>,
+    /// The sites whose release cannot receive key-value entries.
+    pub(super) older_sites: ArcSwap<Vec<String>>,
 }
 
 impl OutboxState {

@@ -20,7 +20,8 @@ use super::service::{Catalog, ReplicationParams};
 
 /// The number of rows that one step of a purge deletes concurrently.
 const PURGE_PAGE_ROWS: usize = 64;
-/// The tables that a purge empties, in that order.
+/// The tables that a purge empties, in that order. Key-value entries have no extents to free, so
+/// repair erases them once the purge has retired the bucket's ID.
 const PURGED_TABLES: [TableId; 2] = [TableId::Objects, TableId::Versions];
 
 /// Rejects a client's write if the bucket is frozen or another site accepts its writes.

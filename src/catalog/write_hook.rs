@@ -65,12 +65,12 @@ impl WriteHook for CatalogWriteHook {
         batch: &mut Batch,
     ) -> Result<DataPresence, ReplicationError> {
         check_key_fences(&self.key_fences.fenced_keys(|| self.context.clock.monotonic()), change)?;
+        self.outbox.index_change(change, batch);
         if matches!(change.row.table, TableId::Kv | TableId::Registers) {
             super::values::index_expiry(change, batch);
             return Ok(DataPresence::All);
         }
         queue_garbage(change, self.context.date(), batch)?;
-        self.outbox.index_change(change, batch);
         if change.row.table == TableId::Objects {
             let incoming = decode_format::<ObjectRow>(change.incoming)?;
             if let Some(object) = &incoming.object {

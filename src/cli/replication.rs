@@ -8,6 +8,7 @@ use clap::Subcommand;
 use quorate_admin::admin_api::endpoints;
 use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::{ExponentialBackoff, counted};
+use quorate_sync::bucket_replication::exact::ENTRIES_LEFT_OUT;
 use quorate_sync::bucket_replication::{
     ReplicaComparison, ReplicaMismatch, ReplicaVerification, ReplicationMode, ReplicationReport,
     ReplicationState, ResyncRequest, VerifyReplicasRequest,
@@ -101,11 +102,17 @@ const fn mode_name(mode: ReplicationMode) -> &'static str {
     }
 }
 
+/// Returns whether an error only says that the target lacks the key-value entries.
+fn is_left_out(error: &str) -> bool {
+    error.starts_with(ENTRIES_LEFT_OUT)
+}
+
 fn describe_state(state: &ReplicationState) -> String {
     match &state.backfill {
         Some(backfill) => {
             format!("backfill: {} scanned, {} queued", backfill.scanned, backfill.queued)
         }
+        None if state.last_error.as_deref().is_some_and(is_left_out) => "objects only".to_owned(),
         None if state.last_error.is_some() => "failing".to_owned(),
         None if state.rules == 0 => "disabled".to_owned(),
         None if state.caught_up => "caught up".to_owned(),
@@ -130,7 +137,9 @@ fn render_status(report: &ReplicationReport) -> String {
             format_duration(state.lag_seconds),
             describe_state(state),
         ]);
-        if let Some(error) = &state.last_error {
+        if let Some(note) = state.last_error.as_deref().filter(|it| is_left_out(it)) {
+            let _ = writeln!(notes, "{} to {}: {note}", state.bucket, state.target);
+        } else if let Some(error) = &state.last_error {
             let _ = writeln!(
                 notes,
                 "{} to {} failed and will retry: {error}",
@@ -153,6 +162,9 @@ fn render_comparison(bucket: &str, comparison: &ReplicaComparison) -> String {
     let ReplicaComparison { target, differing, pending, retained, queued, .. } = comparison;
     let unit = if comparison.mode == Some(ReplicationMode::Exact) { "version" } else { "object" };
     let verdict = match &comparison.error {
+        Some(note) if is_left_out(note) => {
+            format!("{} among the objects, but {note}", counted(*differing, "difference"))
+        }
         Some(error) => format!("the comparison failed: {error}"),
         None if *differing > 0 => counted(*differing, "difference"),
         None if *pending > 0 => "only pending changes differ".to_owned(),

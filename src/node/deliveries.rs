@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use quorate_catalog::{BacklogLimit, Delivery, DeliveryError, DeliveryRequest};
+use quorate_catalog::{BacklogLimit, Delivery, DeliveryError, DeliveryRequest, EntryDelivery};
 use quorate_registry::settings::Purpose;
 use quorate_sync::bucket_replication::{Replicator, backfill_worker};
 use quorate_sync::sites::Placements;
@@ -19,17 +19,28 @@ struct Deliveries {
     placements: Arc<Placements>,
 }
 
+impl Deliveries {
+    fn of(&self, purpose: Purpose) -> Result<&Arc<dyn Delivery>, DeliveryError> {
+        let unsupported = || format!("this node cannot deliver {} changes", purpose.name());
+        self.by_purpose.get(&purpose).ok_or_else(|| DeliveryError::Retry(unsupported()))
+    }
+}
+
 #[async_trait]
 impl Delivery for Deliveries {
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
-        let purpose = request.subscription.purpose();
-        let unsupported = || format!("this node cannot deliver {} changes", purpose.name());
-        let delivery =
-            self.by_purpose.get(&purpose).ok_or_else(|| DeliveryError::Retry(unsupported()))?;
+        let delivery = self.of(request.subscription.purpose())?;
         if self.placements.withholds(request).await? {
             return Ok(());
         }
         self.placements.deliver_after_sender(&**delivery, request).await
+    }
+
+    async fn deliver_entry(&self, request: &EntryDelivery<'_>) -> Result<(), DeliveryError> {
+        if self.placements.withholds_entry(request).await? {
+            return Ok(());
+        }
+        self.of(request.subscription.purpose())?.deliver_entry(request).await
     }
 
     fn backlog_limit(&self, target: &str) -> Option<BacklogLimit> {

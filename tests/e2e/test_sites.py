@@ -119,8 +119,6 @@ def test_websites_and_values_are_served_through_another_site(sites):
     assert get(WEBSITE_PORT, "/none", f"{bucket}.web.localhost") == (403, b"error.html")
     assert Kv(sites.west).put(bucket, "k", b"v").status < 300
     assert Kv(sites.east).get(bucket, "k").body == b"v"
-    refused = sites.west.cli("bucket", "move", bucket, "--to", "west", check=False)
-    assert refused.returncode == 1 and "key-value data" in refused.stderr
 
 
 def test_location_constraint_chooses_the_home_and_copies_stay_within_a_site(sites):
@@ -137,7 +135,6 @@ def test_location_constraint_chooses_the_home_and_copies_stay_within_a_site(site
 def test_switch_under_load_loses_nothing(sites):
     bucket = sites.new_bucket("--copies", "west")
     east, west = sites.east.s3(), sites.west.s3()
-    assert b"not replicated" in Kv(sites.east).put(bucket, "k", b"v").body
 
     with Writers([east, west], bucket) as writers:
         for node, home in [(sites.east, "west"), (sites.east, "east")]:

@@ -138,6 +138,10 @@ impl KvFrontend {
         Self { limiter, ..self }
     }
 
+    pub(super) fn catalog(&self) -> &Catalog {
+        &self.shared.catalog
+    }
+
     pub(super) fn new_request_id(&self) -> String {
         format!("{:016x}", self.shared.entropy.next_u64())
     }

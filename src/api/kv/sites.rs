@@ -1,4 +1,4 @@
-//! The routing of key-value requests between sites. Only a bucket's home has its key-value data.
+//! The routing of key-value requests between sites. Only a bucket's home serves its key-value data.
 
 use std::sync::Arc;
 
@@ -31,11 +31,24 @@ impl KvFrontend {
         let Some(bucket) = bucket_of(request.uri().path()) else {
             return self.handle(request).await;
         };
+        // A write waits for the end of a switch. In the mode `active`, that class would also wait for
+        // all of this site's objects to reach the home.
+        let is_active = || {
+            self.catalog()
+                .registry()
+                .bucket(&bucket)
+                .is_some_and(|it| it.settings.is_active_active())
+        };
+        let class = if request.method().is_safe() || is_active() {
+            RequestClass::Home
+        } else {
+            RequestClass::HomeWrite(None)
+        };
         let routed = RoutedRequest {
             api: ClientApi::Kv,
             bucket,
             is_virtual_hosted: false,
-            class: RequestClass::Home,
+            class,
             forwarded: request.extensions().get::<Arc<Forwarded>>().cloned(),
         };
         let method = request.method().clone();

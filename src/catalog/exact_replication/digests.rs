@@ -273,6 +273,56 @@ impl Catalog {
         }
     }
 
+    /// Works like [`Catalog::scan_digests`] for one page of key-value entries.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond.
+    #[doc(hidden)]
+    pub async fn scan_entry_digests(
+        &self,
+        bucket: &BucketRecord,
+        query: &DigestQuery,
+    ) -> Result<DigestPage, CatalogError> {
+        let (scope, after) = (
+            (&*query.scope.prefix, query.scope.rules.as_deref()),
+            query.after.as_ref().map(|it| &it.key),
+        );
+        let (digests, has_more) = Box::pin(self.kv().entry_digests(bucket, scope, after)).await?;
+        let (wanted, mut page) = (query.leaves.iter().copied().collect(), DigestPage::default());
+        for (key, digest) in digests {
+            let coordinate = VersionCoordinate::end_of(key);
+            page.next = has_more.then(|| coordinate.clone());
+            if let Some(digest) = digest {
+                page.add_version(VersionDigest { coordinate, digest }, &wanted);
+            }
+        }
+        Ok(page)
+    }
+
+    /// Works like [`Catalog::version_statuses`] for key-value entries.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond.
+    #[doc(hidden)]
+    pub async fn entry_statuses(
+        &self,
+        bucket: &BucketRecord,
+        scope: &DigestScope,
+        entries: &[VersionCoordinate],
+        subscriptions: &[SubscriptionId],
+    ) -> Result<Vec<VersionStatus>, CatalogError> {
+        let rules = scope.rules.as_deref();
+        let reads: Vec<_> = entries
+            .iter()
+            .map(|it| Box::pin(self.kv().entry_status((bucket, &it.key), rules, subscriptions)))
+            .collect();
+        let statuses: Vec<_> = stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
+        Ok(statuses
+            .into_iter()
+            .map(|(digest, is_pending)| VersionStatus { digest, is_pending })
+            .collect())
+    }
+
     /// Reads the digest of each version, and whether any of `subscriptions` still waits for it.
     ///
     /// # Errors
@@ -352,6 +402,41 @@ impl ReplicaReceiver<'_> {
         scope: &DigestScope,
         versions: &[VersionCoordinate],
     ) -> Result<Vec<VersionStatus>, ReplicaError> {
+        let ids = self.admit_inspection(scope, versions)?;
+        Ok(self.catalog.version_statuses(self.bucket, scope, versions, &ids).await?)
+    }
+
+    /// Works like [`Self::serve_digests`] for key-value entries.
+    ///
+    /// # Errors
+    /// Returns an error if the scope is not allowed or too few replicas respond.
+    pub async fn serve_entry_digests(
+        &self,
+        query: &DigestQuery,
+    ) -> Result<DigestPage, ReplicaError> {
+        self.check_scope(&query.scope)?;
+        Ok(self.catalog.scan_entry_digests(self.bucket, query).await?)
+    }
+
+    /// Works like [`Self::serve_statuses`] for key-value entries.
+    ///
+    /// # Errors
+    /// Returns an error if the request is too large or too few replicas respond.
+    pub async fn serve_entry_statuses(
+        &self,
+        scope: &DigestScope,
+        entries: &[VersionCoordinate],
+    ) -> Result<Vec<VersionStatus>, ReplicaError> {
+        let ids = self.admit_inspection(scope, entries)?;
+        Ok(self.catalog.entry_statuses(self.bucket, scope, entries, &ids).await?)
+    }
+
+    /// Checks a request for statuses, and returns the subscriptions that may lead to its sender.
+    fn admit_inspection(
+        &self,
+        scope: &DigestScope,
+        versions: &[VersionCoordinate],
+    ) -> Result<Vec<SubscriptionId>, ReplicaError> {
         self.check_scope(scope)?;
         if versions.len() > INSPECTED_VERSIONS_MAX {
             return Err(ReplicaError::Invalid("the comparison requests too many versions"));
@@ -363,7 +448,7 @@ impl ReplicaReceiver<'_> {
                 all.find(Purpose::Site, name).iter().map(|it| it.id).collect()
             }
         };
-        Ok(self.catalog.version_statuses(self.bucket, scope, versions, &ids).await?)
+        Ok(ids)
     }
 }
 

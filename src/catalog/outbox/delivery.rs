@@ -4,6 +4,7 @@ use async_trait::async_trait;
 
 use crate::outbox_state::OverflowPolicy;
 use crate::rows::PendingChange;
+use crate::values::EntryDelivery;
 use crate::version_name::VersionName;
 use quorate_base::types::Key;
 use quorate_registry::BucketRecord;
@@ -57,6 +58,15 @@ pub trait Delivery: Send + Sync + 'static {
     /// # Errors
     /// Returns an error if the target has not acknowledged the change.
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError>;
+
+    /// Works like [`Delivery::deliver`] for a key-value entry. Every error causes a retry.
+    ///
+    /// # Errors
+    /// Returns an error if the target has not acknowledged the entry.
+    #[doc(hidden)]
+    async fn deliver_entry(&self, _request: &EntryDelivery<'_>) -> Result<(), DeliveryError> {
+        Err(DeliveryError::Retry("this node cannot deliver key-value entries".to_owned()))
+    }
 
     /// Returns the limit on the pending events of a notification target.
     fn backlog_limit(&self, _target: &str) -> Option<BacklogLimit> {

@@ -10,6 +10,7 @@ use crate::rows::{
     Entry, Failure, ObjectRow, Outbox, OutboxRow, PendingChange, VersionRow, parse_version_key,
 };
 use crate::service::{Catalog, ReplicationParams};
+use crate::values::EntryDelivery;
 use crate::version_name::VersionName;
 use quorate_base::codec::decode_format;
 use quorate_base::env::mutation::{Mutation, is_planted};
@@ -72,6 +73,9 @@ pub(super) struct KeyDrain {
 impl KeyDrain {
     /// Delivers the changes in the object record, and then those in `row` if it is another row.
     pub(super) async fn run(&mut self, row: &RowKey) -> Result<(), DrainError> {
+        if matches!(row.table, TableId::Kv | TableId::Registers) {
+            return Box::pin(self.drain_key_value()).await;
+        }
         let record = object_row_of(&self.object);
         let outbox = self.read_outbox::<ObjectRow>(&record).await?;
         self.observed = outbox.sequencer;
@@ -89,6 +93,35 @@ impl KeyDrain {
             Some(_) => Ok(()),
             None => self.drain_version(row).await,
         }
+    }
+
+    /// Delivers and acknowledges the current state of a key-value entry.
+    async fn drain_key_value(&mut self) -> Result<(), DrainError> {
+        let bucket = self
+            .catalog
+            .registry
+            .bucket_by_id(self.lane.bucket)
+            .ok_or(CatalogError::NoSuchBucket)?;
+        let (store, bucket, key, id) =
+            (self.catalog.kv(), &*bucket, &self.key, self.lane.subscription);
+        let snapshot = Box::pin(store.read_snapshot((bucket, key))).await?;
+        let (outbox, snapshot) = (snapshot.pending_changes(), parking_lot::Mutex::new(snapshot));
+        self.observed = outbox.sequencer;
+        let Some(oldest) = outbox.pending(id).next().map(|entry| entry.time) else { return Ok(()) };
+        if let Some(subscription) = bucket.settings.subscriptions.get(id) {
+            let request = EntryDelivery { bucket, subscription, key, store, snapshot: &snapshot };
+            let result = self.delivery.deliver_entry(&request).await;
+            let (target, purpose) = (subscription.target.as_str(), subscription.purpose().name());
+            let label = if result.is_ok() { "delivered" } else { "retry" };
+            DELIVERIES.with_label_values(&[target, purpose, label]).inc();
+            result.map_err(|error| {
+                DrainError::Target(format!("{error} (key-value entry '{key}')"))
+            })?;
+            self.made_progress = true;
+            let lag = std::time::Duration::from_millis(store.now().0.saturating_sub(oldest.0));
+            DELIVERY_LAG.with_label_values(&[target, purpose]).observe(lag.as_secs_f64());
+        }
+        Ok(Box::pin(store.acknowledge_entry((bucket, key), id, snapshot.into_inner())).await?)
     }
 
     async fn read_outbox<R: OutboxRow>(&self, row: &RowKey) -> Result<Outbox, CatalogError> {
@@ -263,7 +296,7 @@ impl KeyDrain {
             }
             Err(DeliveryError::Retry(reason)) => {
                 count("retry");
-                Err(DrainError::Target(reason))
+                Err(DrainError::Target(format!("{reason} (key '{key}')")))
             }
             Err(DeliveryError::Permanent(reason)) => {
                 count("failed");

@@ -140,6 +140,27 @@ impl Catalog {
             && segments_of(&layout, bucket).iter().all(|segment| is_drained(segment.partition)))
     }
 
+    /// Works like [`Catalog::is_drained`] for writes at a sloppy level, which any one member can hold.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster has no layout yet.
+    #[doc(hidden)]
+    pub async fn is_drained_on_every_member(
+        &self,
+        bucket: &BucketRecord,
+        subscription: SubscriptionId,
+    ) -> Result<bool, CatalogError> {
+        let (layout, lane) =
+            (self.coordinator.layout()?, LaneId { bucket: bucket.id, subscription });
+        let mut replies = self.query_members(CatalogRequest::PendingKeys { lane, max: 1 }).await?;
+        replies.retain(
+            |(_, it)| matches!(it, Some(CatalogReply::PendingKeys { keys }) if keys.is_empty()),
+        );
+        let is_drained =
+            |node| layout.course().is_out(node) || replies.iter().any(|it| it.0 == node);
+        Ok(layout.members().iter().all(|member| is_drained(member.node)))
+    }
+
     /// Waits briefly until a bucket that is about to be deleted has delivered its changes.
     ///
     /// # Errors

@@ -194,3 +194,16 @@ fn counter_expires_as_a_whole_and_then_starts_again() {
     replicas.increment((0, 2), 8, None);
     assert_eq!(sum(replicas.converge().as_ref(), 1_000), 8);
 }
+
+#[test]
+fn counter_that_restarts_without_confirmation_stays_small() {
+    let mut replicas = Replicas::default();
+    for window in 0..400 {
+        replicas.now = window * 10;
+        replicas.increment((0, 0), 1, Some(replicas.now + 10));
+    }
+
+    let row = replicas.converge().unwrap();
+    assert_eq!(sum(Some(&row), replicas.now), 1);
+    assert!(row.siblings.len() < 260);
+}

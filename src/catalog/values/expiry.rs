@@ -54,7 +54,9 @@ fn index_key(row: &RowKey, record: &[u8]) -> Option<Vec<u8>> {
     if u16::from_le_bytes(*record.first_chunk()?) < ATTRIBUTES_FORMAT {
         return None;
     }
-    let expires = KeyRecord::decode(row.table, record).ok()?.next_expiry()?;
+    let record = KeyRecord::decode(row.table, record).ok()?;
+    let delay = if let KeyRecord::Siblings(row) = &record { row.removal_delay_millis() } else { 0 };
+    let expires = UnixMillis(record.next_expiry()?.0.saturating_add(delay));
     Some([&position(expires)[..], &[row.table.number()], &row.routing, &row.sort].concat())
 }
 
@@ -161,6 +163,10 @@ async fn reclaim(catalog: &Catalog, entry: Vec<u8>, now: UnixMillis) -> Result<(
         return Ok(replica.rows().commit(batch).await.map_err(ReplicationError::from)?);
     }
     let (Some(bucket), Ok(key)) = (bucket, Key::new(row.sort.clone())) else { return Ok(()) };
+    // A copy receives the deletion from the home.
+    if !bucket.settings.is_home() {
+        return Ok(());
+    }
     let segment = layout.segment_of_key(&row.routing, &row.sort);
     let first = catalog.live_replicas(&layout, &bucket, &segment).first().copied();
     if first != Some(catalog.coordinator.context().node) && !is_overdue {

@@ -7,6 +7,9 @@ use quorate_cluster::membership::facts::SITE_MERGE_REVISION;
 use quorate_cluster::tables::Coordinator;
 use quorate_registry::{BucketRecord, Registry};
 
+/// The prefix of the registry documents that record which entries a subscription has been sent.
+pub const ENTRY_COVERAGE_PREFIX: &str = "local/entries:";
+
 /// A key and its bucket.
 pub(super) type KeyInBucket<'a> = (&'a BucketRecord, &'a Key);
 
@@ -28,7 +31,9 @@ impl KvStore<'_> {
     /// Returns whether every member can read lifetimes and replicated entries.
     #[doc(hidden)]
     pub fn supports_replication(self) -> bool {
+        // Once another node has started to queue the existing entries, no write may go unrecorded.
         matches!(self.coordinator.member_below(SITE_MERGE_REVISION), Ok(None))
+            || !self.registry.document_names(ENTRY_COVERAGE_PREFIX).is_empty()
     }
 }
 

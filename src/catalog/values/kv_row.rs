@@ -9,15 +9,18 @@
 //! 3. A value's checksum is verified on decoding. A corrupt value makes the record unreadable on
 //!    this replica, and another replica serves the read.
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use prometheus::IntCounter;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use quorate_base::causality::{CausalContext, Dot, HybridTime, Siblings, Stamp};
+use quorate_base::causality::{
+    Actor, CausalContext, Dot, HybridTime, Siblings, Stamp, VersionVector,
+};
 use quorate_base::codec::{Field, Format, decode_message};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
 use quorate_base::env::{metrics, probe};
 use quorate_base::types::BucketId;
 use quorate_cluster::tables::{Record, TableId, Version};
@@ -25,6 +28,7 @@ use quorate_cluster::tables::{Record, TableId, Version};
 use super::data_types::KV_SET_MEMBERS_MAX;
 use super::sibling_update::{SiblingUpdate, is_set_marker};
 use super::value::{ATTRIBUTES_FORMAT, KvType, KvValue, MERGE_FORMAT};
+use crate::delivery_marks::{DeliveryMarks, StateDigest};
 
 static REJECTED_WRITES: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
@@ -76,6 +80,23 @@ pub(crate) struct KvSibling<V = Option<KvValue>> {
     pub(crate) stamp: Stamp,
     #[serde(rename = "v")]
     pub(crate) value: V,
+    /// The time at which this cluster stored the sibling, if `stamp` is from another clock.
+    #[serde(rename = "a", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) arrived: Option<HybridTime>,
+    /// Whether bucket replication stored the sibling.
+    #[serde(rename = "r", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_replica: bool,
+}
+
+impl KvSibling {
+    pub(super) const fn new(dot: Dot, stamp: Stamp, value: Option<KvValue>) -> Self {
+        Self { dot, stamp, value, arrived: None, is_replica: false }
+    }
+
+    /// Returns the time with which purge watermarks are compared.
+    fn stored_at(&self) -> HybridTime {
+        self.arrived.filter(|_| !has_bug("old-sibling-counts-as-purged")).unwrap_or(self.stamp.time)
+    }
 }
 
 /// The record of a key with siblings. In `version`, the vector covers every write seen, and the
@@ -94,6 +115,18 @@ pub(crate) struct KvRow {
     /// The gateway's read, if this is the request for an update that is based on one.
     #[serde(rename = "u", default, skip_serializing_if = "Option::is_none")]
     pub(crate) update: Option<Box<SiblingUpdate>>,
+    #[serde(rename = "m", default, skip_serializing_if = "DeliveryMarks::is_empty")]
+    pub(crate) marks: DeliveryMarks,
+    /// The actors of this cluster that were received from another bucket. They count their writes
+    /// there, so they must not write here.
+    #[serde(rename = "f", default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) foreign: BTreeSet<Actor>,
+    /// The writes that the source bucket has deleted under a rule that does not replicate deletions.
+    #[serde(rename = "x", default, skip_serializing_if = "VersionVector::is_empty")]
+    pub(crate) deferred: VersionVector,
+    /// Whether this is a request to merge the row as it is, without adding a write.
+    #[serde(rename = "j", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_merge: bool,
 }
 
 impl Format for KvRow {
@@ -102,6 +135,13 @@ impl Format for KvRow {
     const NEWEST: u16 = MERGE_FORMAT;
 
     fn number(&self) -> u16 {
+        if self.is_merge
+            || !self.marks.is_empty()
+            || !self.foreign.is_empty()
+            || self.has_arrivals()
+        {
+            return MERGE_FORMAT;
+        }
         let formats = self.values().map(|(_, value)| value.format());
         formats.chain(self.update.as_ref().map(|_| ATTRIBUTES_FORMAT)).max().unwrap_or(Self::NUMBER)
     }
@@ -118,8 +158,19 @@ impl KvRow {
         let mut version = Version::unminted();
         version.seen = context.seen;
         version.stamp.time = context.time;
-        let sibling = KvSibling { dot: version.dot, stamp: version.stamp, value };
-        Self { version, bucket, bucket_epoch, siblings: vec![sibling], update: None }
+        let siblings = vec![KvSibling::new(version.dot, version.stamp, value)];
+        let (marks, foreign, deferred) = <_>::default();
+        Self {
+            version,
+            bucket,
+            bucket_epoch,
+            siblings,
+            update: None,
+            marks,
+            foreign,
+            deferred,
+            is_merge: false,
+        }
     }
 
     /// Returns the causal context for a client that reads this row.
@@ -175,26 +226,49 @@ impl KvRow {
         }
     }
 
-    pub(super) fn sibling_set(&self) -> Siblings<(Stamp, Option<KvValue>)> {
-        let values = self
-            .siblings
-            .iter()
-            .map(|sibling| (sibling.dot, (sibling.stamp, sibling.value.clone())));
-        Siblings::new(values, self.version.seen.clone())
+    pub(super) fn has_arrivals(&self) -> bool {
+        self.siblings.iter().any(|sibling| sibling.arrived.is_some())
+    }
+
+    pub(super) fn state_digest(&self) -> StateDigest {
+        StateDigest::of(&self.version.seen, self.siblings.iter().map(|sibling| sibling.dot))
+    }
+
+    /// Returns the row after a request to merge `self`. It gets a new timestamp, but no new dot.
+    fn merged_into(mut self, current: Option<&Self>, version: Version) -> Self {
+        self.is_merge = false;
+        let requested = Some(self.version.stamp.time);
+        for sibling in self.siblings.iter_mut().filter(|it| it.arrived == requested) {
+            sibling.arrived = Some(version.stamp.time);
+        }
+        let mut row = current.cloned().into_iter().fold(self, Self::merge);
+        (row.version.era, row.version.stamp) = (version.era, version.stamp);
+        row.version.dot = row.siblings.last().map_or(row.version.dot, |sibling| sibling.dot);
+        row
+    }
+
+    /// Takes over the replication state of `current`, and queues the subscriptions of the request.
+    fn inherit(&mut self, current: &Self) {
+        self.foreign.extend(&current.foreign);
+        self.deferred.merge(&current.deferred);
+        let requested = std::mem::replace(&mut self.marks, current.marks.clone());
+        for (id, time) in requested.times() {
+            self.marks.queue(id, current.state_digest(), time);
+        }
+    }
+
+    pub(super) fn sibling_set(&self) -> Siblings<KvSibling> {
+        Siblings::new(
+            self.siblings.iter().map(|it| (it.dot, it.clone())),
+            self.version.seen.clone(),
+        )
     }
 
     /// Returns this row with the siblings and version vector of `sibling_set`, and the remaining
     /// fields of `version`.
-    pub(super) fn with_set(
-        self,
-        sibling_set: Siblings<(Stamp, Option<KvValue>)>,
-        version: Version,
-    ) -> Self {
+    pub(super) fn with_set(self, sibling_set: Siblings<KvSibling>, version: Version) -> Self {
         let (values, seen) = sibling_set.into_parts();
-        let siblings = values
-            .into_iter()
-            .map(|(dot, (stamp, value))| KvSibling { dot, stamp, value })
-            .collect();
+        let siblings = values.into_values().collect();
         Self { version: Version { seen, ..version }, siblings, ..self }
     }
 }
@@ -223,9 +297,14 @@ impl Record for KvRow {
             sibling_set = Siblings::new(values.into_iter().take(1), seen);
         }
         let bucket_epoch = self.bucket_epoch.max(other.bucket_epoch);
+        let (mut marks, foreign) =
+            (std::mem::take(&mut self.marks), &self.foreign | &other.foreign);
+        marks.merge(&other.marks);
+        let mut deferred = std::mem::take(&mut self.deferred);
+        deferred.merge(&other.deferred);
         let greater = if self.version.order() >= other.version.order() { self } else { other };
         let version = greater.version.clone();
-        Self { bucket_epoch, ..greater.with_set(sibling_set, version) }
+        Self { bucket_epoch, marks, foreign, deferred, ..greater.with_set(sibling_set, version) }
     }
 
     fn minted(
@@ -234,21 +313,32 @@ impl Record for KvRow {
         assign_version: &mut dyn FnMut(Option<&Version>) -> Version,
     ) -> Self {
         let update = self.update.take();
+        if let Some(current) = current.filter(|_| !self.is_merge) {
+            self.inherit(current);
+        }
         let context = &self.version;
         // The new timestamp must exceed the client's context, even if this replica has not seen
         // those writes. The vector passed to `assign_version` is the replica's own, because it
         // determines the actor of the new dot.
         let mut base = current.map_or_else(Version::unminted, |current| current.version.clone());
         base.stamp.time = base.stamp.time.max(context.stamp.time);
+        if !self.foreign.is_empty() && !has_bug("foreign-actor-writes") {
+            let own = base.seen.iter().filter(|(actor, _)| !self.foreign.contains(actor));
+            base.seen = own.collect::<Vec<_>>().into();
+        }
         let unseen = current.is_none() && context.stamp.time == HybridTime::default();
         let version = assign_version((!unseen).then_some(&base));
+        if self.is_merge {
+            return self.merged_into(current, version);
+        }
         let bucket_epoch = current.map_or(0, |current| current.bucket_epoch).max(self.bucket_epoch);
         if let Some(update) = update {
             return Self { bucket_epoch, ..update.apply(self, current, version) };
         }
         let mut sibling_set = current.map(Self::sibling_set).unwrap_or_default();
         for sibling in &self.siblings {
-            sibling_set.write(&context.seen, version.dot, (version.stamp, sibling.value.clone()));
+            let written = KvSibling::new(version.dot, version.stamp, sibling.value.clone());
+            sibling_set.write(&context.seen, version.dot, written);
         }
         // The new value replaces its copies. Its dot is new, so no earlier context can remove it.
         let (dot, new) = (version.dot, self.siblings.pop().and_then(|sibling| sibling.value));
@@ -263,8 +353,13 @@ impl Record for KvRow {
     }
 
     fn refusal(&self, current: Option<&Self>) -> Option<String> {
-        let own = self.values().find(|(sibling, _)| sibling.dot == self.version.dot);
-        if own.is_some_and(|(_, value)| value.kind() != KvType::Bytes) {
+        // A merge has no sibling of its own. It is never rejected, because its values are acknowledged.
+        let Version { dot, stamp, .. } = self.version;
+        let own = self
+            .siblings
+            .iter()
+            .find(|it| it.dot == dot && it.stamp.node == stamp.node && it.stamp >= stamp)?;
+        if own.value.as_ref().is_some_and(|value| value.kind() != KvType::Bytes) {
             return self.typed_refusal(current);
         }
         let (count, bytes) = self.opaque_size();
@@ -290,6 +385,8 @@ impl Record for KvRow {
     /// stored.
     fn brings_bytes(&self) -> bool {
         self.values().any(|(sibling, value)| match value.kind() {
+            _ if sibling.stored_at() != self.version.stamp.time => false,
+            _ if sibling.arrived.is_some() => true,
             // An update of a set has several dots, and its last sibling is the marker.
             KvType::Set => sibling.stamp == self.version.stamp && !is_set_marker(value),
             KvType::Bytes | KvType::Counter => sibling.dot == self.version.dot,
@@ -301,7 +398,7 @@ impl Record for KvRow {
     }
 
     fn oldest(&self) -> HybridTime {
-        let written = self.siblings.iter().map(|sibling| sibling.stamp.time);
+        let written = self.siblings.iter().map(KvSibling::stored_at);
         written.min().unwrap_or(self.version.stamp.time)
     }
 
@@ -309,7 +406,7 @@ impl Record for KvRow {
         let holds = |dot: Dot| stored.is_some_and(|stored| stored.has_sibling(dot));
         // Keep the version vector. It covers the omitted siblings, so replicas that merge this row
         // drop them too.
-        self.siblings.retain(|sibling| sibling.stamp.time > watermark || holds(sibling.dot));
+        self.siblings.retain(|sibling| sibling.stored_at() > watermark || holds(sibling.dot));
         self
     }
 
@@ -318,11 +415,17 @@ impl Record for KvRow {
         let named = Field::of::<Self>(corrupt, "b")
             .and_then(|field| decode_message::<Vec<KvSibling<IgnoredAny>>>(field.value).ok())
             .unwrap_or_default();
-        let mut old = self.siblings.iter().filter(|sibling| sibling.stamp.time <= watermark);
+        let mut old = self.siblings.iter().filter(|sibling| sibling.stored_at() <= watermark);
         old.all(|sibling| named.iter().any(|readable| readable.dot == sibling.dot))
     }
 
+    /// A deletion that a subscription still needs is not a tombstone, so that it is not purged.
     fn is_tombstone(&self) -> bool {
+        let is_pending = |(id, _)| self.marks.is_pending(id, self.state_digest());
+        self.is_hidden() && (!self.marks.times().any(is_pending) || has_bug("pending-entry-purged"))
+    }
+
+    fn is_hidden(&self) -> bool {
         self.siblings.iter().all(|sibling| sibling.value.is_none())
     }
 

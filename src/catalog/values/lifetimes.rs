@@ -17,6 +17,8 @@ use super::value::{KvType, KvValue};
 
 /// The number of expired siblings above which a row retains only two of its expired lifetimes.
 const EXPIRED_SIBLINGS_MAX: usize = 256;
+/// The time for which an expired replica waits for a renewal or a deletion from its source.
+const REPLICA_GRACE_MILLIS: u64 = 30 * 86_400_000;
 
 /// Returns the lifetimes that the update which stored `value` has renewed.
 fn renewed_by(value: &KvValue) -> &[u64] {
@@ -62,6 +64,13 @@ impl KvRow {
             .filter(|it| it.value.kind() != KvType::Bytes)
             .filter_map(|it| it.expires)
             .max()
+    }
+
+    /// Returns the time for which the row's counter or set must stay after it has expired.
+    pub(super) fn removal_delay_millis(&self) -> u64 {
+        let typed = self.values().filter(|(_, value)| value.kind() != KvType::Bytes);
+        let latest = typed.map(|(sibling, _)| sibling).max_by_key(|sibling| sibling.stamp);
+        if latest.is_some_and(|sibling| sibling.is_replica) { REPLICA_GRACE_MILLIS } else { 0 }
     }
 
     /// Returns the expired siblings that may be removed even if this row is stale.

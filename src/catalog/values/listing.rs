@@ -10,6 +10,7 @@ use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 
 use crate::error::CatalogError;
+use crate::versions::ListVersions;
 use quorate_base::types::Key;
 use quorate_cluster::tables::{
     Level, ReadDetail, ScanEntry, ScanPage, ScanQuery, ScanVisibility, ServiceLevel, TableId,
@@ -242,8 +243,18 @@ impl KvStore<'_> {
         Ok(Some(KvListed::Key(key, summary, state)))
     }
 
-    /// Deletes the expired counters and sets that reads only hide.
+    /// Deletes the expired counters and sets that reads only hide, if nothing else prevents the
+    /// deletion of the bucket. They may have been renewed elsewhere.
     async fn delete_hidden_keys(self, bucket: &BucketRecord) -> Result<(), CatalogError> {
+        let is_failed_over =
+            bucket.settings.placement.as_ref().is_some_and(|it| !it.failed.is_empty());
+        let first = ListVersions { max: 1, ..ListVersions::default() };
+        if is_failed_over
+            || !bucket.settings.is_home()
+            || !Box::pin(self.catalog.list_versions(bucket, &first)).await?.entries.is_empty()
+        {
+            return Ok(());
+        }
         let mut from = Some(Bytes::new());
         while let Some(start) = from {
             let (records, next) = self.scan_records(bucket, "", start).await?;
@@ -302,8 +313,8 @@ impl KvStore<'_> {
         let scan = KvScan { max: 1, ..KvScan::default() };
         let listing = KvListing { scan, ..KvListing::default() };
         let page = Box::pin(self.list(bucket, Level::Strict, listing)).await;
-        let has_keys = page.is_ok_and(|page| !page.entries.is_empty());
-        if !has_keys && bucket.settings.kv == KvMode::Siblings {
+        let has_keys = page.as_ref().is_ok_and(|page| !page.entries.is_empty());
+        if page.is_ok() && !has_keys && bucket.settings.kv == KvMode::Siblings {
             // After a failure, the registry finds that the bucket is not empty.
             drop(Box::pin(self.delete_hidden_keys(bucket)).await);
         }

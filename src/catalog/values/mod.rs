@@ -5,17 +5,22 @@ mod data_types;
 mod encryption;
 mod expiry;
 mod handle;
+mod incoming;
+mod inventory;
 mod kv;
 mod kv_row;
 mod lifetimes;
 mod listing;
+mod outgoing;
 mod page_start;
+mod register_merge;
 mod register_row;
 mod registers;
 mod sibling_expiry;
 mod sibling_update;
 mod siblings;
 mod state;
+mod subscribers;
 mod value;
 mod write;
 
@@ -23,11 +28,13 @@ mod write;
 mod data_type_tests;
 
 pub use data_types::{KV_MEMBER_BYTES_MAX, KV_SET_MEMBERS_MAX};
-pub use handle::KvStore;
+pub use handle::{ENTRY_COVERAGE_PREFIX, KvStore};
+pub use incoming::{EntryOutcome, ReceivedEntry};
 pub use kv::{
     KV_VALUE_MAX, KvBase, KvBodyPermit, KvEntry, KvPage, KvRead, KvScan, KvValueRead,
     KvWriteReceipt, kv_after_prefix, kv_context_scope,
 };
+pub use outgoing::{ENTRY_BYTES_MAX, EntryDelivery, LostEntry, OutgoingEntry};
 pub use state::{KvData, KvItem, KvState, KvTag};
 pub use value::KvType;
 pub use write::{KvChange, KvConditions, KvTags, KvWrite, KvWriteError};

@@ -5,11 +5,15 @@ use serde::{Deserialize, Serialize};
 use quorate_base::causality::{Actor, CausalContext, Dot, Stamp, VersionVector};
 use quorate_base::codec::Format;
 use quorate_base::env::UnixMillis;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::BucketId;
 use quorate_cluster::tables::{Record, TableId, Version};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{EventKind, SubscriptionId};
 
 use super::state::LiveValue;
-use super::value::{ATTRIBUTES_FORMAT, KvValue};
+use super::value::{KvValue, MERGE_FORMAT};
+use crate::rows::{ChangeStamp, Outbox, OutboxRow, PendingChange};
 
 /// A register's value or tombstone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,14 +27,36 @@ pub(crate) struct RegisterRow {
     /// The value, or `None` after a deletion.
     #[serde(rename = "b")]
     pub(crate) value: Option<KvValue>,
+    /// The stamp of the value or deletion, if the bucket exchanges entries with other clusters.
+    #[serde(rename = "s", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stamped: Option<Box<RegisterStamp>>,
+    #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) outbox: Option<Box<Outbox>>,
+}
+
+/// The position and the origin of a register's state among all clusters.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RegisterStamp {
+    #[serde(rename = "c")]
+    pub(super) order: ChangeStamp,
+    /// The write in the cluster that accepted it. It preserves the entity tag, and with it a lease.
+    #[serde(rename = "w", default, skip_serializing_if = "Option::is_none")]
+    pub(super) write: Option<(Dot, Stamp)>,
+    /// The creation time of the source bucket and the stamp there, if bucket replication stored the
+    /// state.
+    #[serde(rename = "r", default, skip_serializing_if = "Option::is_none")]
+    pub(super) source: Option<(UnixMillis, ChangeStamp)>,
 }
 
 impl Format for RegisterRow {
     const NAME: &'static str = "register";
     const NUMBER: u16 = 1;
-    const NEWEST: u16 = ATTRIBUTES_FORMAT;
+    const NEWEST: u16 = MERGE_FORMAT;
 
     fn number(&self) -> u16 {
+        if self.stamped.is_some() || self.outbox.is_some() {
+            return MERGE_FORMAT;
+        }
         self.value.as_ref().map_or(Self::NUMBER, KvValue::format)
     }
 }
@@ -41,12 +67,22 @@ impl RegisterRow {
         (bucket, bucket_epoch): (BucketId, u64),
         value: Option<KvValue>,
     ) -> Self {
-        Self { version: Version::unminted(), bucket, bucket_epoch, value }
+        Self {
+            version: Version::unminted(),
+            bucket,
+            bucket_epoch,
+            value,
+            stamped: None,
+            outbox: None,
+        }
     }
 
     /// Returns the dot of the write that stored the value. The dot does not change when a later
     /// Paxos round rewrites the value.
     pub(crate) fn dot(&self) -> Dot {
+        if let Some((dot, _)) = self.stamped.as_ref().and_then(|it| it.write) {
+            return dot;
+        }
         let origin = self.version.origin();
         let actor = Actor { node: origin.node, boot: origin.boot, stint: 0 };
         Dot { actor, counter: origin.serial }
@@ -54,8 +90,25 @@ impl RegisterRow {
 
     /// Returns the HLC timestamp of the write that stored the value.
     pub(crate) fn stamp(&self) -> Stamp {
+        if let Some((_, stamp)) = self.stamped.as_ref().and_then(|it| it.write) {
+            return stamp;
+        }
         let origin = self.version.origin();
         Stamp { time: origin.time, node: origin.node }
+    }
+
+    /// Returns the stamp. A value from before the bucket was replicated derives one in `term`.
+    pub(super) fn stamp_in(&self, term: u64) -> Option<RegisterStamp> {
+        let order = ChangeStamp { term, time: self.stamp().time, salt: 0 };
+        let derived =
+            self.value.as_ref().map(|_| RegisterStamp { order, ..RegisterStamp::default() });
+        self.stamped.as_deref().copied().or(derived)
+    }
+
+    /// Returns the latest change that `subscription` lacks, if a client made it.
+    pub(super) fn pending_write(&self, subscription: SubscriptionId) -> Option<PendingChange> {
+        let latest = self.outbox.as_ref()?.pending(subscription).last()?.change()?;
+        (latest.summary.kind == EventKind::Put).then_some(latest)
     }
 
     /// Returns the value, unless it is deleted or has expired at `now`.
@@ -94,12 +147,22 @@ impl Record for RegisterRow {
         Some(self.bucket_epoch)
     }
 
+    /// A deletion that a subscription still needs is not a tombstone, so that it is not purged.
     fn is_tombstone(&self) -> bool {
+        self.is_hidden()
+            && (!Outbox::has_entries(self.outbox.as_deref()) || has_bug("pending-entry-purged"))
+    }
+
+    fn brings_bytes(&self) -> bool {
+        self.value.is_some()
+    }
+
+    fn is_hidden(&self) -> bool {
         self.value.is_none()
     }
 
     fn emptied(&self) -> Option<Self> {
-        Some(Self { value: None, ..self.clone() })
+        Some(Self { value: None, stamped: None, outbox: None, ..self.clone() })
     }
 
     fn abridged(mut self) -> Self {
@@ -107,6 +170,20 @@ impl Record for RegisterRow {
             value.bytes = None;
         }
         self
+    }
+}
+
+impl OutboxRow for RegisterRow {
+    fn blank(bucket: &BucketRecord) -> Self {
+        Self::from_request((bucket.id, bucket.epoch), None)
+    }
+
+    fn outbox(&self) -> Option<&Outbox> {
+        self.outbox.as_deref()
+    }
+
+    fn with_outbox(self, outbox: Outbox, epoch: u64) -> Self {
+        Self { outbox: outbox.stored(), bucket_epoch: epoch, ..self }
     }
 }
 

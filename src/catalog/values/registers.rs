@@ -8,6 +8,8 @@
 //! 3. No response reveals that a value has expired until a round has replaced that value. Expiry is
 //!    therefore a linearizable deletion, whatever the clocks of the nodes show.
 
+use std::convert::Infallible;
+
 use bytes::Bytes;
 
 use crate::error::CatalogError;
@@ -19,8 +21,9 @@ use quorate_base::env::{UnixMillis, probe};
 use quorate_base::types::Key;
 use quorate_cluster::tables::{
     ChangeOutcome, Level, NewRow, OperationKind, Outcome, PaxosOperation, PaxosReceipt, ReadDetail,
-    ReplicationError, Resolution, RowToChange, ServiceLevel, era_of,
+    ReplicationError, Resolution, ServiceLevel, era_of,
 };
+use quorate_registry::settings::ChangeSource;
 use quorate_registry::{BucketRecord, NamedKey};
 
 use super::data_types::{
@@ -29,8 +32,10 @@ use super::data_types::{
 use super::expiry::EXPIRED_KEYS;
 use super::handle::{KeyInBucket, KvStore};
 use super::kv::KvBase;
+use super::register_merge::register_to_change;
 use super::register_row::RegisterRow;
 use super::state::{KeyRecord, KvState, tag_of};
+use super::subscribers::check_entry_write;
 use super::value::{Attributes, KvType, KvValue};
 use super::write::{KvChange, KvConditions, KvWrite, KvWriteError, check_type};
 
@@ -159,7 +164,7 @@ impl KvStore<'_> {
         probe::sometimes("a request deletes an expired register");
         let delete =
             move |row: Option<&RegisterRow>| has_expired(row, now).then_some(None).ok_or(());
-        let result = self.change_register(name, delete).await?;
+        let result = self.change_register(name, &ChangeSource::Lifecycle, delete).await?;
         EXPIRED_KEYS.inc_by(matches!(result, RoundResult::Written(_)).into());
         Ok(result)
     }
@@ -203,10 +208,11 @@ impl KvStore<'_> {
     ) -> Result<ServedRow, KvWriteError> {
         let now = self.now();
         let update = move |row: Option<&RegisterRow>| evaluate((&write, &new), row, now);
-        let (why, standing) = match self.change_register(name, update).await? {
-            RoundResult::Written(written) => return Ok(written),
-            RoundResult::Refused(why, standing) => (why, standing),
-        };
+        let (why, standing) =
+            match self.change_register(name, &ChangeSource::Client, update).await? {
+                RoundResult::Written(written) => return Ok(written),
+                RoundResult::Refused(why, standing) => (why, standing),
+            };
         if !has_expired(standing.as_ref(), now) {
             return Err(why);
         }
@@ -236,9 +242,18 @@ impl KvStore<'_> {
         value: Option<KvValue>,
     ) -> Result<ServedRow, CatalogError> {
         let (row, n) = (register_row(bucket, key), usize::from(bucket.n));
-        let mut epoch = bucket.epoch;
-        let mut may_retry = true;
+        let mut fresh: Option<Box<BucketRecord>> = None;
         loop {
+            let bucket = fresh.as_deref().unwrap_or(bucket);
+            check_entry_write(bucket, &ChangeSource::Client)?;
+            // The stamp and the outbox depend on the current row.
+            if bucket.settings.subscriptions.has_copies() {
+                let update = move |_: Option<&RegisterRow>| Ok::<_, Infallible>(value.clone());
+                let change = self.change_register((bucket, key), &ChangeSource::Client, update);
+                let RoundResult::Written(written) = Box::pin(change).await?;
+                return Ok(written);
+            }
+            let epoch = bucket.epoch;
             let encode =
                 |value| encode_format(&RegisterRow::from_request((bucket.id, epoch), value));
             let wanted = OperationKind::Write(encode(value.clone())?.into(), Bytes::new());
@@ -250,8 +265,8 @@ impl KvStore<'_> {
                     return Ok((Some(decode_format(&record)?), served));
                 }
                 Ok(_) => return Err(ReplicationError::Contested.into()),
-                Err(ReplicationError::StaleBucket) if std::mem::take(&mut may_retry) => {
-                    epoch = Box::pin(self.current_epoch(bucket)).await?;
+                Err(ReplicationError::StaleBucket) if fresh.is_none() => {
+                    fresh = Some(Box::pin(self.current_bucket(bucket)).await?);
                 }
                 Err(error) => return Err(slow_down_if_preempted(error)),
             }
@@ -263,25 +278,29 @@ impl KvStore<'_> {
     async fn change_register<E, F>(
         self,
         (bucket, key): KeyInBucket<'_>,
+        source: &ChangeSource,
         update: F,
     ) -> Result<RoundResult<E>, CatalogError>
     where
         E: Send + 'static,
         F: Fn(Option<&RegisterRow>) -> Result<Option<KvValue>, E> + Clone + Send + Sync + 'static,
     {
-        let (row, n) = (register_row(bucket, key), usize::from(bucket.n));
-        let mut epoch = bucket.epoch;
-        let mut may_retry = true;
+        let (row, deadline) = (register_row(bucket, key), self.catalog.retry_deadline());
+        let mut fresh: Option<Box<BucketRecord>> = None;
         loop {
-            let (version, update) = ((bucket.id, epoch), update.clone());
-            let (era, begun) = (era_of(epoch), self.coordinator.context().now());
-            let tombstone = RegisterRow::from_request(version, None);
-            let subject = RowToChange { row: &row, n, era, begun, tombstone, keeps_base: false };
+            let bucket = fresh.as_deref().unwrap_or(bucket);
+            check_entry_write(bucket, source)?;
+            let (recorder, update) =
+                (self.register_recorder((bucket, key), source), update.clone());
             let build = move |current: Option<&RegisterRow>, _: &Bytes| {
-                let record = RegisterRow::from_request(version, update(current)?);
+                let record = recorder.record_local(current, update(current)?);
                 Ok::<_, E>(NewRow { record, inline: Bytes::new() })
             };
-            match self.coordinator.change_row(subject, build).await {
+            match self
+                .coordinator
+                .change_row(register_to_change(bucket, &row, self.start()), build)
+                .await
+            {
                 Ok(ChangeOutcome::Written { record, served }) => {
                     return Ok(RoundResult::Written((Some(decode_format(&record)?), served)));
                 }
@@ -289,15 +308,26 @@ impl KvStore<'_> {
                     let standing = standing.record.map(|it| decode_format(&it)).transpose()?;
                     return Ok(RoundResult::Refused(why, standing));
                 }
-                Err(ReplicationError::StaleBucket) if std::mem::take(&mut may_retry) => {}
+                Err(ReplicationError::StaleBucket) if fresh.is_none() => {
+                    fresh = Some(Box::pin(self.current_bucket(bucket)).await?);
+                }
+                // The dispatcher's acknowledgements must not fail a client's write.
+                Err(ReplicationError::Overtaken)
+                    if bucket.settings.subscriptions.has_copies()
+                        && self.coordinator.context().clock.monotonic() < deadline =>
+                {
+                    self.catalog.back_off().await;
+                }
                 Err(error) => return Err(slow_down_if_preempted(error)),
             }
-            epoch = Box::pin(self.current_epoch(bucket)).await?;
         }
     }
 
-    async fn current_epoch(self, bucket: &BucketRecord) -> Result<u64, CatalogError> {
+    async fn current_bucket(
+        self,
+        bucket: &BucketRecord,
+    ) -> Result<Box<BucketRecord>, CatalogError> {
         probe::sometimes("a register write finds that the bucket changed");
-        Ok(self.registry.refresh_bucket(bucket).await?.epoch)
+        Ok(Box::new(self.registry.refresh_bucket(bucket).await?))
     }
 }

@@ -5,6 +5,8 @@
 //!    reached the write quorum, so a node with a slower clock cannot bring the key back.
 //! 2. An expired counter or set is removed only after a read of all its replicas, because any of
 //!    them can hold an acknowledged renewal (I13). Until then it is only hidden.
+//! 3. The same holds between sites. The home removes the value only after every other site has
+//!    accepted a later delivery, which shows that no other home can have renewed it.
 
 use std::time::Duration;
 
@@ -13,6 +15,8 @@ use crate::row_keys::kv_row;
 use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
 use quorate_base::env::{UnixMillis, deadline_in, probe, timeout_at};
 use quorate_cluster::tables::{Level, ReplicaSet, ServiceLevel};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{ChangeSource, Purpose, SubscriptionId};
 
 use super::expiry::EXPIRED_KEYS;
 use super::handle::{KeyInBucket, KvStore};
@@ -24,6 +28,24 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn has_only_expired(row: &KvRow, now: UnixMillis) -> bool {
     row.values().next().is_some() && row.live(now).next().is_none()
+}
+
+/// Returns the sites that have not accepted `row` since its counter or set expired.
+fn unconfirmed_sites(bucket: &BucketRecord, row: &KvRow, now: UnixMillis) -> Vec<SubscriptionId> {
+    let Some(expiry) = row.renewable_expiry(now) else { return Vec::new() };
+    let sites = bucket.settings.subscriptions.of(Purpose::Site).map(|site| site.id);
+    sites.filter(|id| !row.marks.is_delivered_since(*id, row.state_digest(), expiry)).collect()
+}
+
+/// Returns whether another cluster may have renewed an expired counter or set.
+fn may_be_renewed_elsewhere(bucket: &BucketRecord, row: &KvRow, now: UnixMillis) -> bool {
+    let Some(expiry) = row.renewable_expiry(now) else { return false };
+    let is_failed_over = bucket.settings.placement.as_ref().is_some_and(|it| !it.failed.is_empty());
+    !has_bug("expiry-ignores-other-clusters")
+        && (is_failed_over
+            || !bucket.settings.is_home()
+            || now.0 < expiry.0.saturating_add(row.removal_delay_millis())
+            || !unconfirmed_sites(bucket, row, now).is_empty())
 }
 
 impl KvStore<'_> {
@@ -54,6 +76,9 @@ impl KvStore<'_> {
     ) -> Result<(), CatalogError> {
         let (begun, now, level) = (self.start(), self.now(), Level::Strict);
         let Some(mut row) = self.read_sibling_row(name, level).await?.0 else { return Ok(()) };
+        for site in unconfirmed_sites(name.0, &row, now) {
+            Box::pin(self.queue_entry(name.0, name.1, site)).await?;
+        }
         let removed = match Box::pin(self.confirm_expiry(name, &mut row, now)).await {
             true if has_only_expired(&row, now) => {
                 return self.delete_expired(name, &row, level).await.map(drop);
@@ -63,7 +88,7 @@ impl KvStore<'_> {
         };
         if !removed.is_empty() {
             let request = Edits { removed, ..Edits::default() }.request(name.0, Some(row), now);
-            self.send(name, request, (level, begun)).await?;
+            self.send_from(&ChangeSource::Lifecycle, name, request, (level, begun)).await?;
         }
         Ok(())
     }
@@ -76,7 +101,8 @@ impl KvStore<'_> {
         level: Level,
     ) -> Result<KvRow, CatalogError> {
         let request = KvRow::from_request((name.0.id, name.0.epoch), row.context(), None);
-        let (row, _) = self.send(name, request, (level, self.start())).await?;
+        let (row, _) =
+            self.send_from(&ChangeSource::Lifecycle, name, request, (level, self.start())).await?;
         EXPIRED_KEYS.inc();
         Ok(row)
     }
@@ -87,7 +113,7 @@ impl KvStore<'_> {
         if row.renewable_expiry(now).is_none() || has_bug("stale-read-removes-expired") {
             return true;
         }
-        if !self.are_all_replicas_up(name) {
+        if may_be_renewed_elsewhere(name.0, row, now) || !self.are_all_replicas_up(name) {
             return false;
         }
         let (clock, read) =
@@ -98,7 +124,7 @@ impl KvStore<'_> {
             return false;
         };
         *row = complete;
-        true
+        !may_be_renewed_elsewhere(name.0, row, now)
     }
 
     fn are_all_replicas_up(self, (bucket, key): KeyInBucket<'_>) -> bool {

@@ -67,7 +67,7 @@ impl SiblingUpdate {
         if is_planted(Mutation::UpdateRemovesUnobserved) {
             seen.merge(own.seen());
         }
-        let retained = self.retained.into_iter().map(|it| (it.dot, (it.stamp, it.value)));
+        let retained = self.retained.into_iter().map(|it| (it.dot, it));
         let mut values: Vec<_> = request.siblings.iter().map(|it| it.value.clone()).collect();
         let mut row = request.with_set(own.merge(Siblings::new(retained, seen)), version);
         let removed = match self.has_lifetimes && !has_bug("stale-update-removes-expired") {
@@ -82,6 +82,13 @@ impl SiblingUpdate {
         let inherited = parts.iter().max_by_key(|it| (it.stamp, it.dot)).and_then(|it| it.expires);
         let parts: BTreeSet<Dot> = parts.iter().map(|it| it.dot).collect();
         let lifetimes = row.lifetimes_for(kind, self.now);
+        // The latest update sets the expiry time, even if another cluster's clock was ahead.
+        let (mut stamp, mut arrived) = (row.version.stamp, None);
+        let latest =
+            row.siblings.iter().filter(|it| it.arrived.is_some()).map(|it| it.stamp.time).max();
+        if let Some(latest) = latest.filter(|latest| *latest >= stamp.time) {
+            (arrived, stamp.time.0) = (Some(stamp.time), latest.0.saturating_add(1));
+        }
         if let Some(sum) = self.sums.into_iter().find(|sum| sum.is_applicable(&row, &parts)) {
             probe::sometimes("an actor replaces its increments with their sum");
             row.siblings.retain(|sibling| !sum.dots.contains(&sibling.dot));
@@ -98,7 +105,7 @@ impl SiblingUpdate {
                 attributes.expires = attributes.expires.or(inherited);
                 attributes.lifetimes.clone_from(&lifetimes);
             }
-            row.siblings.push(KvSibling { dot, stamp: row.version.stamp, value });
+            row.siblings.push(KvSibling { arrived, ..KvSibling::new(dot, stamp, value) });
             row.version.seen.add(dot);
             row.version.dot = dot;
             dot.counter = dot.counter.saturating_add(1);

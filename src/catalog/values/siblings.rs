@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use crate::delivery_marks::Mark;
 use crate::error::CatalogError;
 use crate::row_keys::kv_row;
 use crate::service::{ReplicationParams, read_row};
@@ -20,6 +21,7 @@ use quorate_base::types::Key;
 use quorate_cluster::tables::{
     Level, NewWrite, Outcome, ReadDetail, ReplicationError, ServiceLevel,
 };
+use quorate_registry::settings::ChangeSource;
 use quorate_registry::{BucketRecord, NamedKey};
 
 use super::data_types::{check_members, decode_amount, encode_amount, incremented, member_of};
@@ -28,6 +30,7 @@ use super::kv::KvBase;
 use super::kv_row::{KvRow, KvSibling};
 use super::sibling_update::{CounterSum, SiblingUpdate, totals_by_actor};
 use super::state::{KeyRecord, KvState, LiveValue, tag_of};
+use super::subscribers::{check_entry_write, write_level};
 use super::value::{Attributes, KvType, KvValue};
 use super::write::{KvChange, KvWrite, KvWriteError, check_type};
 
@@ -56,9 +59,10 @@ impl Edits {
         let mut request = KvRow::from_request((bucket.id, bucket.epoch), context, None);
         let (dot, stamp) = (request.version.dot, request.version.stamp);
         if !self.added.is_empty() {
-            let sibling = |value| KvSibling { dot, stamp, value: Some(value) };
+            let sibling = |value| KvSibling::new(dot, stamp, Some(value));
             request.siblings = self.added.into_iter().map(sibling).collect();
         }
+        request.foreign.extend(read.iter().flat_map(|read| &read.foreign));
         let mut retained = read.map_or_else(Vec::new, |read| read.siblings);
         retained.retain(|sibling| !self.removed.contains(&sibling.dot));
         request.update =
@@ -235,9 +239,20 @@ impl KvStore<'_> {
         self.coordinator.context().now()
     }
 
-    /// Sends a request to the replicas. Retries once if the bucket changed concurrently.
-    pub(super) async fn send(
+    /// Sends a client's request to the replicas.
+    fn send(
         self,
+        name: KeyInBucket<'_>,
+        request: KvRow,
+        options: (Level, HybridTime),
+    ) -> impl Future<Output = Result<ServedRow, CatalogError>> {
+        self.send_from(&ChangeSource::Client, name, request, options)
+    }
+
+    /// Sends a request to the replicas. Retries once if the bucket changed concurrently.
+    pub(super) async fn send_from(
+        self,
+        source: &ChangeSource,
         (bucket, key): (&BucketRecord, &Key),
         mut request: KvRow,
         (level, begun): (Level, HybridTime),
@@ -246,15 +261,23 @@ impl KvStore<'_> {
         if let Some(update) = &mut request.update {
             update.has_lifetimes = self.supports_replication();
         }
-        let mut may_retry = true;
+        let mut fresh: Option<Box<BucketRecord>> = None;
         loop {
-            let record = encode_format(&request)?.into();
+            let bucket = fresh.as_deref().unwrap_or(bucket);
+            check_entry_write(bucket, source)?;
+            request.bucket_epoch = bucket.epoch;
+            if !request.is_merge {
+                for id in self.entry_subscribers((bucket, key), source) {
+                    request.marks.set(id, begun, Mark::Queued);
+                }
+            }
+            let (record, level) = (encode_format(&request)?.into(), write_level(bucket, level));
             let write = NewWrite { record, inline: Bytes::new(), n, level, begun };
             match self.coordinator.write(&row, write).await {
                 Ok(receipt) => return Ok((decode_format(&receipt.record)?, receipt.served)),
-                Err(ReplicationError::StaleBucket) if std::mem::take(&mut may_retry) => {
-                    let fresh = Box::pin(self.registry.refresh_bucket(bucket)).await?;
-                    request.bucket_epoch = fresh.epoch;
+                // The marks of a merge were derived from the former subscriptions.
+                Err(ReplicationError::StaleBucket) if fresh.is_none() && !request.is_merge => {
+                    fresh = Some(Box::new(Box::pin(self.registry.refresh_bucket(bucket)).await?));
                 }
                 Err(error) => return Err(error.into()),
             }

@@ -150,10 +150,10 @@ pub enum KvWriteError {
         /// The limit and the remedy.
         reason: String,
     },
-    /// The bucket has copies at other sites. Nothing was changed.
+    /// A site that stores the bucket cannot replicate entries. Nothing was changed.
     #[error(
-        "the bucket has copies at other sites, and key-value data is not replicated; use a bucket \
-         without copies"
+        "the bucket has copies at other sites, and key-value data is not replicated until all of \
+         its sites are upgraded; upgrade them, or use a bucket without copies"
     )]
     NotReplicated,
 }
@@ -191,7 +191,7 @@ impl KvStore<'_> {
         write: KvWrite,
     ) -> Result<KvState, KvWriteError> {
         // A change of the home would lose the value.
-        if bucket.settings.has_site_copies() {
+        if bucket.settings.has_site_copies() && !self.can_replicate_to_copies(bucket) {
             return Err(KvWriteError::NotReplicated);
         }
         check_client_write(bucket)?;

@@ -29,11 +29,13 @@ use serde::{Deserialize, Serialize};
 use quorate_base::env::{Monotonic, NextStep, Step, UnixMillis, Worker, log};
 use quorate_base::types::Key;
 use quorate_catalog::{
-    Catalog, CatalogError, ListVersions, ListedVersion, VersionEntry, VersionId,
+    Catalog, CatalogError, ENTRY_COVERAGE_PREFIX, ListVersions, ListedVersion, VersionEntry,
+    VersionId,
 };
 use quorate_registry::settings::{Purpose, ReplicationRule, Subscription};
 use quorate_registry::{BucketRecord, Registry, RegistryError};
 
+use super::entry_coverage::EntryCoverage;
 use super::metrics::BACKFILL_QUEUED;
 
 /// The prefix of the names of checkpoints. They are local to a cluster.
@@ -161,7 +163,8 @@ impl Backfill {
     /// Advances each scan by one page.
     async fn step(&mut self) -> NextStep {
         let registry = self.catalog.registry().clone();
-        let checkpoints = registry.document_names(DOCUMENT_PREFIX);
+        let checkpoints =
+            [DOCUMENT_PREFIX, ENTRY_COVERAGE_PREFIX].map(|it| registry.document_names(it)).concat();
         if (!registry.has_subscriptions() && checkpoints.is_empty()) || !self.is_responsible() {
             self.scans.clear();
             return NextStep::after(IDLE_INTERVAL);
@@ -174,15 +177,27 @@ impl Backfill {
                 .settings
                 .subscriptions
                 .iter()
-                .filter(|it| needs_backfill(it))
+                .filter(|it| matches!(it.purpose(), Purpose::Replication | Purpose::Site))
                 .cloned()
                 .collect();
             for subscription in &subscriptions {
-                needed.insert(document_name(&bucket, subscription));
-                if self.is_congested(subscription) {
-                    continue;
-                }
-                match Box::pin(self.advance(&bucket, subscription)).await {
+                let entries =
+                    EntryCoverage { catalog: &self.catalog, bucket: &bucket, subscription };
+                needed.insert(entries.document_name());
+                needed.extend(
+                    needs_backfill(subscription).then(|| document_name(&bucket, subscription)),
+                );
+                // Entries come first, because the end of the objects completes the backfill.
+                let advanced =
+                    match !entries.is_finished() && self.catalog.kv().supports_replication() {
+                        _ if self.is_congested(subscription) => continue,
+                        true => Box::pin(entries.advance()).await.map_err(BackfillError::from),
+                        false if needs_backfill(subscription) => {
+                            Box::pin(self.advance(&bucket, subscription)).await
+                        }
+                        false => continue,
+                    };
+                match advanced {
                     Ok(()) => has_advanced = true,
                     Err(error) => result = Err(format!("bucket {}: {error}", bucket.name)),
                 }

@@ -9,7 +9,7 @@ use quorate_base::env::metrics;
 pub(super) static BACKFILL_QUEUED: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_replication_backfill_queued_total",
-        "Existing object versions that backfills and resyncs have queued for a target or site.",
+        "Existing versions and entries that backfills and resyncs have queued for a target or site.",
     )
 });
 
@@ -25,6 +25,14 @@ pub(super) static DIFFERENCES: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_replication_differences_total",
         "Objects or versions that verifications found to be missing, extra or different at a target.",
+        &["target"],
+    )
+});
+
+pub(super) static ENTRIES_SKIPPED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_replication_entries_left_out_total",
+        "Changes of key-value entries that were not sent, because the target cannot receive them.",
         &["target"],
     )
 });

@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 
 use quorate_base::env::Monotonic;
 use quorate_catalog::{
-    Catalog, Delivery, DeliveryError, DeliveryRequest, ObjectRecord, ReplicationStatus,
+    Catalog, Delivery, DeliveryError, DeliveryRequest, EntryDelivery, ObjectRecord,
+    ReplicationStatus,
 };
 use quorate_network::client::outbound::Connector;
 use quorate_network::client::s3::S3Client;
@@ -21,7 +22,8 @@ use quorate_network::client::{Credentials, Endpoint};
 use quorate_registry::settings::{Acl, GroupGrants, Permission, ReplicationRule, Subscription};
 use quorate_registry::{BucketRecord, Target};
 
-use super::exact::{ExactError, ExactPeer, send_change};
+use super::entry_coverage::EntryCoverage;
+use super::exact::{EntryObstacle, ExactError, ExactPeer, SentEntry, send_change, send_entry};
 use super::plain::{OpenUploads, PlainDelivery, PlainError, existing};
 use super::reports::ReplicationMode;
 use super::verification::Verifications;
@@ -167,6 +169,31 @@ pub(super) fn is_readable_by_owner(bucket: &BucketRecord, record: &ObjectRecord)
 
 #[async_trait]
 impl Delivery for Replicator {
+    async fn deliver_entry(&self, request: &EntryDelivery<'_>) -> Result<(), DeliveryError> {
+        let (catalog, bucket, subscription) = (&self.catalog, request.bucket, request.subscription);
+        let (destination, mode) =
+            self.connect(bucket, subscription).await.map_err(DeliveryError::Retry)?;
+        let sent = match mode {
+            ReplicationMode::Exact => {
+                send_entry(catalog, &destination.peer, request).boxed().await?
+            }
+            ReplicationMode::Plain => SentEntry::LeftOut(EntryObstacle::PlainTarget),
+        };
+        let SentEntry::LeftOut(obstacle) = sent else { return Ok(()) };
+        let coverage = EntryCoverage { catalog, bucket, subscription };
+        // The target may have the entry, and no resync would repeat its deletion.
+        if obstacle == EntryObstacle::Denied
+            && request.is_deleted()
+            && coverage.left_out().is_none()
+        {
+            return Err(DeliveryError::Retry(obstacle.to_string()));
+        }
+        let recorded = coverage.leave_out(obstacle).await;
+        recorded.map_err(|error| {
+            DeliveryError::Retry(format!("cannot record that it is left out: {error}"))
+        })
+    }
+
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
         if !self.is_admitted(request).await? {
             return Ok(());

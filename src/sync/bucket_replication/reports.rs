@@ -32,7 +32,8 @@ pub struct ReplicationState {
     pub pending: u64,
     /// The age of the oldest pending change, in seconds.
     pub lag_seconds: u64,
-    /// The error of the latest delivery or connection attempt; `null` if it succeeded.
+    /// The error of the latest delivery or connection attempt, or the reason that key-value entries
+    /// are left out; `null` if there is neither.
     pub last_error: Option<String>,
     /// The progress of the scan for existing objects; `null` if no scan is needed.
     pub backfill: Option<BackfillProgress>,
@@ -99,7 +100,8 @@ pub struct ReplicaComparison {
     pub queued: u64,
     /// The first 1,000 differences.
     pub differences: Vec<ReplicaDifference>,
-    /// The reason that the comparison stopped early; `null` if it finished.
+    /// The reason that the comparison stopped early or that key-value entries are left out; `null` if
+    /// it covered everything.
     pub error: Option<String>,
 }
 

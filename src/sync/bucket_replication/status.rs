@@ -8,12 +8,14 @@ use futures_util::future::join_all;
 
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_catalog::{BacklogReport, CatalogError, SubscriptionBacklog};
-use quorate_registry::settings::{Purpose, Subscription};
+use quorate_registry::settings::{KvMode, Purpose, Subscription};
 use quorate_registry::{BucketRecord, RegistryError};
 
 use super::backfill::BackfillProgress;
+use super::entry_coverage::EntryCoverage;
+use super::exact::EntryObstacle;
 use super::replicator::Replicator;
-use super::reports::{ReplicationReport, ReplicationState, ResyncRequest};
+use super::reports::{ReplicationMode, ReplicationReport, ReplicationState, ResyncRequest};
 
 /// The time for which a report waits for the probes of all targets.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -82,6 +84,11 @@ impl Replicator {
             None => (None, None),
         };
         let backfill = BackfillProgress::of(self.catalog.registry(), bucket, subscription);
+        let entries = EntryCoverage { catalog: &self.catalog, bucket, subscription };
+        let has_entries =
+            self.catalog.kv().has_entries_for(bucket, subscription).boxed().await.ok();
+        let has_sent_entries = has_entries == Some(false)
+            || (has_entries.is_some() && has_sent_entries(entries).await);
         // The census is up to a second old, so only the outbox index can confirm an empty backlog.
         let is_drained = self.catalog.is_drained(bucket, subscription.id).boxed().await;
         let is_drained = is_drained.unwrap_or(false);
@@ -89,16 +96,25 @@ impl Replicator {
             !is_drained && it.bucket == bucket.id && it.subscription == subscription.id
         };
         let backlog = backlogs.backlogs.iter().find(is_own);
+        let rules = subscription.replication_rules().iter().filter(|it| it.enabled).count() as u64;
+        let left_out = describe_left_out(entries, mode).filter(|_| has_entries == Some(true));
         let oldest = backlog.and_then(|backlog| backlog.oldest);
         ReplicationState {
             bucket: bucket.name.to_string(),
             target: subscription.target.clone(),
             mode,
-            rules: subscription.replication_rules().iter().filter(|it| it.enabled).count() as u64,
+            rules,
             pending: backlog.map_or(u64::from(!is_drained), |backlog| backlog.pending),
             lag_seconds: oldest.map_or(0, |oldest| clock.wall().0.saturating_sub(oldest.0) / 1000),
-            last_error: backlog.and_then(|backlog| backlog.error.clone()).or(probe_error),
-            caught_up: is_drained && backfill.is_none(),
+            caught_up: is_drained
+                && rules > 0
+                && backfill.is_none()
+                && has_sent_entries
+                && left_out.is_none(),
+            last_error: backlog
+                .and_then(|backlog| backlog.error.clone())
+                .or(probe_error)
+                .or(left_out),
             backfill,
         }
     }
@@ -140,4 +156,29 @@ impl Replicator {
         }
         Ok((bucket, selected))
     }
+}
+
+/// Returns whether all entries have been queued, and none waits outside the majorities.
+async fn has_sent_entries(entries: EntryCoverage<'_>) -> bool {
+    let EntryCoverage { catalog, bucket, subscription } = entries;
+    let uses_majorities = bucket.settings.kv == KvMode::Strong || bucket.settings.has_site_copies();
+    entries.is_finished()
+        && (uses_majorities
+            || catalog
+                .is_drained_on_every_member(bucket, subscription.id)
+                .boxed()
+                .await
+                .unwrap_or(false))
+}
+
+/// Returns the message for a target that does not have the bucket's entries.
+fn describe_left_out(entries: EntryCoverage<'_>, mode: Option<ReplicationMode>) -> Option<String> {
+    if mode == Some(ReplicationMode::Plain) {
+        return Some(EntryObstacle::PlainTarget.to_report());
+    }
+    if !entries.catalog.kv().supports_replication() {
+        return Some(EntryObstacle::OlderRelease.to_report());
+    }
+    let (cause, name) = (entries.left_out()?.to_report(), &entries.bucket.name);
+    Some(format!("{cause}. Once that is corrected, run 'quorate replication resync {name}'"))
 }

@@ -129,12 +129,20 @@ impl Replicator {
         subscription: &Subscription,
         result: &mut ReplicaComparison,
     ) -> Result<(), String> {
+        if !subscription.replication_rules().iter().any(|rule| rule.enabled) {
+            return Err("all rules for this target are disabled".to_owned());
+        }
         let (destination, mode) = self.connect(bucket, subscription).await?;
         result.mode = Some(mode);
         if mode == ReplicationMode::Plain {
             let (catalog, client) = (&self.catalog, &destination.client);
             let compared = plain::compare(catalog, client, (bucket, subscription), result);
-            return compared.boxed().await.map_err(|error| error.to_string());
+            compared.boxed().await.map_err(|error| error.to_string())?;
+            return match catalog.kv().has_entries_for(bucket, subscription).boxed().await {
+                Ok(false) => Ok(()),
+                Ok(true) => Err(exact::EntryObstacle::PlainTarget.to_report()),
+                Err(error) => Err(error.to_string()),
+            };
         }
         // An object that is still only in the origin has no digest, so it would count as equal.
         if bucket.settings.subscriptions.of(Purpose::Import).next().is_some() {
@@ -145,10 +153,16 @@ impl Replicator {
             repair: result.repair,
             listed_max: LISTED_DIFFERENCES_MAX,
         };
-        let compared =
-            exact::compare(&self.catalog, bucket, subscription, &destination.peer, &options);
-        add_exact(result, compared.boxed().await.map_err(|error| error.to_string())?);
-        Ok(())
+        let compared = exact::compare_available(
+            &self.catalog,
+            bucket,
+            subscription,
+            &destination.peer,
+            &options,
+        );
+        let (comparison, obstacle) = compared.boxed().await.map_err(|error| error.to_string())?;
+        add_exact(result, comparison);
+        obstacle.map_or(Ok(()), |obstacle| Err(obstacle.to_report()))
     }
 }
 

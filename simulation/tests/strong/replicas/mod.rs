@@ -3,6 +3,8 @@
 
 mod buckets;
 mod convergence;
+mod entries;
+mod expiry;
 mod restore;
 mod rules;
 mod sites;

@@ -13,18 +13,20 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use quorate_base::types::Key;
 use quorate_catalog::{
-    Catalog, CatalogError, DeletionRequest, Delivery, DeliveryError, DeliveryRequest, ListVersions,
-    ListedVersion, NewObject, ObjectSettings, VersionEntry, VersionId, WriteCondition,
+    Catalog, CatalogError, DeletionRequest, Delivery, DeliveryError, DeliveryRequest,
+    EntryDelivery, ListVersions, ListedVersion, NewObject, ObjectSettings, VersionEntry, VersionId,
+    WriteCondition,
 };
 use quorate_cluster::tables::{Level, RepairSettings};
-use quorate_registry::settings::{BucketSettings, Purpose, SubscriptionRules, Tags};
+use quorate_registry::settings::{BucketSettings, KvMode, Purpose, SubscriptionRules, Tags};
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
 use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::world::{World, WorldOptions, simulate};
 use quorate_sync::bucket_replication::exact::{
-    CompareOptions, Comparison, ExactError, ExactPeer, ExactRequest, ExactTransport, ReplicaRights,
-    ReplicaSender, RequestToken, Sent, compare, receive, send_change,
+    CompareOptions, Comparison, EntryAccess, ExactError, ExactPeer, ExactRequest, ExactTransport,
+    ReplicaRights, ReplicaSender, RequestToken, Sent, SentEntry, compare, receive_with_entries,
+    send_change, send_entry,
 };
 
 use crate::strong::harness::{TextBody, id, key};
@@ -144,6 +146,20 @@ struct Sender {
 
 #[async_trait]
 impl Delivery for Sender {
+    async fn deliver_entry(&self, request: &EntryDelivery<'_>) -> Result<(), DeliveryError> {
+        let (subscription, from) = (request.subscription, site_of(request.bucket.name.as_str()));
+        let peer = self.sites.peer((from, site_of(&subscription.target)), subscription.purpose());
+        match Box::pin(send_entry(&self.catalog, &peer, request)).await? {
+            SentEntry::Delivered => {}
+            SentEntry::Lost(lost) => {
+                let value = String::from_utf8(lost.value.unwrap_or_default().into()).unwrap();
+                self.sites.conflicts.lock().push((from, format!("{}={value}", request.key)));
+            }
+            SentEntry::LeftOut(obstacle) => return Err(DeliveryError::Retry(obstacle.to_string())),
+        }
+        Ok(())
+    }
+
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
         let (subscription, from) = (request.subscription, site_of(request.bucket.name.as_str()));
         let route = (from, site_of(&subscription.target));
@@ -159,6 +175,16 @@ impl Delivery for Sender {
 
 /// Runs `test` with one empty bucket for each of `count` sites, which are not connected yet.
 pub(super) fn with_buckets<F: Future<Output = ()>>(
+    seed: u64,
+    count: usize,
+    test: impl FnOnce(Arc<Sites>) -> F,
+) {
+    with_buckets_in_mode(KvMode::Siblings, seed, count, test);
+}
+
+/// Works like [`with_buckets`] for buckets with this key-value mode.
+pub(super) fn with_buckets_in_mode<F: Future<Output = ()>>(
+    kv: KvMode,
     seed: u64,
     count: usize,
     test: impl FnOnce(Arc<Sites>) -> F,
@@ -185,6 +211,7 @@ pub(super) fn with_buckets<F: Future<Output = ()>>(
             options,
             Box::new(move |node, _| {
                 let (sites, catalog) = (Arc::clone(&shared), node.catalog.clone());
+                node.start_key_expiry();
                 node.start_dispatcher(Arc::new(Sender { sites, catalog, peers: Mutex::default() }));
             }),
         );
@@ -194,7 +221,9 @@ pub(super) fn with_buckets<F: Future<Output = ()>>(
         cluster.init().await.unwrap();
         for site in 0..count {
             let (name, owner) = (name_of(site).parse().unwrap(), OwnerId("o".to_owned()));
-            let request = CreateBucket::new(name, owner, Level::Strong);
+            let settings = Arc::new(BucketSettings { kv, ..BucketSettings::default() });
+            let request =
+                CreateBucket { settings, ..CreateBucket::new(name, owner, Level::Strong) };
             while sites.catalog().registry().create_bucket(request.clone()).await.is_err() {
                 sites.sleep_millis(100).await;
             }
@@ -334,7 +363,17 @@ impl Sites {
         let Packet { route, sender, token, body } = packet;
         let work = move |catalog: Catalog| async move {
             let (bucket, body) = (bucket_in(&catalog, route.1).ok()?, stream::iter(body).map(Ok));
-            Some(receive(&catalog, &bucket, &sender, token, body.boxed()).await.body)
+            Some(
+                receive_with_entries(
+                    &catalog,
+                    &bucket,
+                    (&sender, EntryAccess::Allowed),
+                    token,
+                    body.boxed(),
+                )
+                .await
+                .body,
+            )
         };
         self.on_node(via, |catalog| work(catalog).boxed()).await.flatten()
     }

@@ -18,8 +18,12 @@ import { actions, badge, button, card, note, table } from './widgets.js';
 const POLL_MILLISECONDS = 500;
 const SWITCH = [{ value: '', label: 'not set' }, 'Enabled', 'Disabled'];
 
+/** @param {string} [error] */
+const isLeftOut = (error) => Boolean(error?.startsWith('key-value entries are left out'));
+
 /** @param {State} state */
 function stateBadge({ backfill, last_error: error, rules, caught_up: isCaughtUp }) {
+  if (isLeftOut(error)) return badge('objects only', 'warn');
   if (error) return badge('failing', 'bad');
   if (backfill) return badge(`backfill: ${counted(backfill.scanned, 'version')} scanned`, 'info');
   if (!rules) return badge('disabled', undefined);
@@ -28,10 +32,11 @@ function stateBadge({ backfill, last_error: error, rules, caught_up: isCaughtUp 
 
 /** @param {Comparison} comparison */
 function findings({ target, source_objects: compared, differing, pending, queued, differences, error }) {
-  if (error) return note(`The comparison with ${target} failed: ${error}`);
+  if (error && !isLeftOut(error)) return note(`The comparison with ${target} failed: ${error}`);
   return [
     note(`${target}: ${counted(differing, 'difference')} in ${counted(compared, 'object')}.`, pending > 0 && ` ${counted(pending, 'change')} still pending.`,
       queued > 0 && ` ${counted(queued, 'object')} queued for replication.`),
+    error && note(`${target}: ${error}.`),
     differing > 0 && table(`Differences at ${target}`, [
       { title: 'Key', kind: 'name', cell: (/** @type {Difference} */ it) => it.key },
       { title: 'Version', cell: (/** @type {Difference} */ it) => it.version_id ?? NONE },
@@ -83,7 +88,7 @@ async function status(bucket, reload) {
     { title: 'Mode', cell: (/** @type {State} */ it) => it.mode ?? NONE },
     { title: 'Pending', kind: 'number', cell: (/** @type {State} */ it) => String(it.pending) },
     { title: 'Lag', kind: 'number', cell: (/** @type {State} */ it) => span(it.lag_seconds) },
-  ], states), states.map((it) => it.last_error && note(`${it.target} failed and will be retried: ${it.last_error}`)),
+  ], states), states.map((it) => it.last_error && note(`${it.target}${isLeftOut(it.last_error) ? '' : ' failed and will be retried'}: ${it.last_error}`)),
   actions(button('Refresh', reload), button('Verify', () => verify(bucket).then(reload)), button('Resync', () => resync(bucket).then(reload))));
 }
 

@@ -1,5 +1,5 @@
 //! The receiving side of exact replication, which is an extension of the S3 API. The operation
-//! authorizes the request and passes its body to [`receive`].
+//! authorizes the request and passes its body to [`receive_with_entries`].
 
 use axum::body::Body;
 use futures_util::{StreamExt, stream};
@@ -12,9 +12,12 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use quorate_base::types::Key;
 use quorate_catalog::{BodySource, CatalogError, ObjectSettings};
+use quorate_registry::identities::CallContext;
+use quorate_registry::settings::Right;
+use quorate_registry::settings::policy::S3_ARN_PREFIX;
 use quorate_sync::bucket_replication::exact::{
-    ExactResponse, QUERY_PARAMETER, ReplicaRights, ReplicaSender, RequestKind, RequestToken,
-    receive,
+    EntryAccess, ExactResponse, QUERY_PARAMETER, ReplicaRights, ReplicaSender, RequestKind,
+    RequestToken, receive_with_entries,
 };
 
 use super::version;
@@ -50,6 +53,24 @@ impl ReplicateObject {
         }
     }
 
+    /// Applies the rules of the key-value API, to which bucket policies and ACLs grant no access.
+    fn entry_access(&self, call: &Call) -> Result<EntryAccess, S3Error> {
+        let (right, action) = match self.token.kind {
+            RequestKind::Object => (Right::Write, "kv:PutValue"),
+            RequestKind::Delete => (Right::Write, "kv:DeleteValue"),
+            RequestKind::Hello | RequestKind::Compare => (Right::Read, "kv:ListKeys"),
+        };
+        let (bucket, context) =
+            (call.bucket()?, CallContext::new(call.shared.clock.wall(), call.peer));
+        let key = self.key.as_ref().map(|key| format!("/{}", key.as_str())).unwrap_or_default();
+        let resource = format!("{S3_ARN_PREFIX}{}{key}", bucket.name);
+        let is_allowed = call.caller.principal().is_some_and(|caller| {
+            bucket.lets(caller.account(), right)
+                && (caller.has_all_rights() || caller.allows_iam(action, &resource, &context))
+        });
+        Ok(if is_allowed { EntryAccess::Allowed } else { EntryAccess::Denied })
+    }
+
     pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
         let (permit, untagged) = (call.access.target()?, ObjectSettings::default());
         if self.token.kind == RequestKind::Compare {
@@ -78,7 +99,14 @@ impl ReplicateObject {
             };
             Ok(Some((piece, body)))
         });
-        let received = receive(call.catalog(), call.bucket()?, &sender, self.token, pieces.boxed());
+        let sender = (&sender, self.entry_access(&call)?);
+        let received = receive_with_entries(
+            call.catalog(),
+            call.bucket()?,
+            sender,
+            self.token,
+            pieces.boxed(),
+        );
         let ExactResponse { status, body } = Box::pin(received).await;
         let mut reply = reply::empty(status).map(|_| Body::from(body));
         reply::set(&mut reply, "content-type", "application/octet-stream");

@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 use futures_util::future::try_join;
 
 use quorate_base::env::UnixMillis;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_catalog::{
     Catalog, DigestPage, DigestQuery, DigestScope, INSPECTED_VERSIONS_MAX, Leaves,
@@ -22,6 +23,7 @@ use quorate_catalog::{
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Subscription, SubscriptionRules};
 
+use super::entries::EntryObstacle;
 use super::messages::{Reply, Request};
 use super::peer::{ExactError, ExactPeer};
 
@@ -99,6 +101,21 @@ pub async fn compare(
     peer: &ExactPeer,
     options: &CompareOptions,
 ) -> Result<Comparison, ExactError> {
+    match Box::pin(compare_available(catalog, bucket, subscription, peer, options)).await? {
+        (comparison, None) => Ok(comparison),
+        (_, Some(obstacle)) => Err(ExactError::Retry(obstacle.to_report())),
+    }
+}
+
+/// Works like [`compare`]. If the bucket has entries that the peer cannot receive, it compares only
+/// the objects and also returns the reason.
+pub(crate) async fn compare_available(
+    catalog: &Catalog,
+    bucket: &BucketRecord,
+    subscription: &Subscription,
+    peer: &ExactPeer,
+    options: &CompareOptions,
+) -> Result<(Comparison, Option<EntryObstacle>), ExactError> {
     let started = catalog.coordinator().context().clock.wall();
     peer.ticket(catalog, bucket).await?;
     let rules = match &subscription.rules {
@@ -106,14 +123,13 @@ pub async fn compare(
         _ => None,
     };
     let scope = DigestScope { prefix: options.prefix.clone(), rules };
-    let comparer = Comparer { catalog, bucket, subscription, peer, options, scope };
-    let sums = try_join(comparer.sum(Side::Local), comparer.sum(Side::Remote));
-    let ((local, local_versions), (remote, remote_versions)) = Box::pin(sums).await?;
+    let comparer =
+        Comparer { catalog, bucket, subscription, peer, options, scope, subject: Subject::Objects };
     let mut tally = Tally {
         result: Comparison {
             started,
-            local_versions,
-            remote_versions,
+            local_versions: 0,
+            remote_versions: 0,
             differing_keys: 0,
             differing_versions: 0,
             pending: 0,
@@ -122,11 +138,24 @@ pub async fn compare(
         },
         last_key: None,
     };
-    let leaves = local.differing(&remote);
-    if !leaves.is_empty() {
-        Box::pin(comparer.join(leaves, &mut tally)).await?;
+    comparer.compare_into(&mut tally).await?;
+    let comparer = Comparer { subject: Subject::Entries, ..comparer };
+    let mut obstacle = comparer.entry_obstacle().await?;
+    match obstacle {
+        None if has_bug("entries-not-compared") => {}
+        None => comparer.compare_into(&mut tally).await?,
+        Some(_) if Box::pin(catalog.kv().has_entries_for(bucket, subscription)).await? => {}
+        Some(_) => obstacle = None,
     }
-    Ok(tally.result)
+    tally.result.differences.sort_by(|one, other| one.key.cmp(&other.key));
+    Ok((tally.result, obstacle))
+}
+
+/// The part of a bucket that one pass compares. An entry counts as one version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Subject {
+    Objects,
+    Entries,
 }
 
 #[derive(Clone, Copy)]
@@ -157,14 +186,49 @@ struct Comparer<'a> {
     peer: &'a ExactPeer,
     options: &'a CompareOptions,
     scope: DigestScope,
+    subject: Subject,
 }
 
 impl Comparer<'_> {
-    async fn page(&self, side: Side, query: &DigestQuery) -> Result<DigestPage, ExactError> {
-        if matches!(side, Side::Local) {
-            return Ok(Box::pin(self.catalog.scan_digests(self.bucket, query)).await?);
+    async fn compare_into(&self, tally: &mut Tally) -> Result<(), ExactError> {
+        let sums = try_join(self.sum(Side::Local), self.sum(Side::Remote));
+        let ((local, local_versions), (remote, remote_versions)) = Box::pin(sums).await?;
+        tally.result.local_versions += local_versions;
+        tally.result.remote_versions = tally.result.remote_versions.saturating_add(remote_versions);
+        tally.last_key = None;
+        let leaves = local.differing(&remote);
+        if leaves.is_empty() { Ok(()) } else { Box::pin(self.join(leaves, tally)).await }
+    }
+
+    async fn entry_obstacle(&self) -> Result<Option<EntryObstacle>, ExactError> {
+        if let Some(obstacle) = self.peer.entry_obstacle(self.catalog, self.bucket).await? {
+            return Ok(Some(obstacle));
         }
-        match self.peer.call(self.catalog, &Request::Digest(query.clone()), None).await? {
+        let reply = self.peer.call(self.catalog, &self.inspection(Vec::new()), None).await?;
+        Ok(matches!(reply, Reply::EntriesDenied).then_some(EntryObstacle::Denied))
+    }
+
+    fn inspection(&self, versions: Vec<VersionCoordinate>) -> Request {
+        let scope = self.scope.clone();
+        match self.subject {
+            Subject::Objects => Request::Inspect { scope, versions },
+            Subject::Entries => Request::InspectEntries { scope, entries: versions },
+        }
+    }
+
+    async fn page(&self, side: Side, query: &DigestQuery) -> Result<DigestPage, ExactError> {
+        let (catalog, bucket) = (self.catalog, self.bucket);
+        let request = match (side, self.subject) {
+            (Side::Local, Subject::Objects) => {
+                return Ok(Box::pin(catalog.scan_digests(bucket, query)).await?);
+            }
+            (Side::Local, Subject::Entries) => {
+                return Ok(catalog.scan_entry_digests(bucket, query).await?);
+            }
+            (Side::Remote, Subject::Objects) => Request::Digest(query.clone()),
+            (Side::Remote, Subject::Entries) => Request::DigestEntries(query.clone()),
+        };
+        match self.peer.call(catalog, &request, None).await? {
             // A cursor that does not advance would never end the comparison.
             Reply::Digest { leaves, count, listed, next }
                 if next.is_none() || next > query.after =>
@@ -234,6 +298,11 @@ impl Comparer<'_> {
         versions: &[VersionCoordinate],
     ) -> Result<Vec<VersionStatus>, ExactError> {
         let (bucket, ids) = (self.bucket, [self.subscription.id]);
+        if self.subject == Subject::Entries {
+            return Ok(
+                Box::pin(self.catalog.entry_statuses(bucket, &self.scope, versions, &ids)).await?
+            );
+        }
         Ok(Box::pin(self.catalog.version_statuses(bucket, &self.scope, versions, &ids)).await?)
     }
 
@@ -245,7 +314,7 @@ impl Comparer<'_> {
         tally: &mut Tally,
     ) -> Result<(), ExactError> {
         let before = self.local_statuses(&suspects).await?;
-        let request = Request::Inspect { scope: self.scope.clone(), versions: suspects.clone() };
+        let request = self.inspection(suspects.clone());
         let remote = match self.peer.call(self.catalog, &request, None).await? {
             Reply::Inspected(statuses) if statuses.len() == suspects.len() => statuses,
             _ => return Err(ExactError::invalid_response()),
@@ -263,7 +332,8 @@ impl Comparer<'_> {
                 (None, _) => DifferenceKind::Extra,
                 _ => DifferenceKind::Different,
             };
-            let version = self.bucket.is_versioned().then(|| suspect.id());
+            let is_version = self.bucket.is_versioned() && self.subject == Subject::Objects;
+            let version = is_version.then(|| suspect.id());
             self.record(Difference { key: suspect.key, version, kind }, tally).await?;
         }
         Ok(())
@@ -273,7 +343,14 @@ impl Comparer<'_> {
         let (key, result) = (&difference.key, &mut tally.result);
         if self.options.repair && difference.kind != DifferenceKind::Extra {
             let (id, versions) = (self.subscription.id, [difference.version]);
-            Box::pin(self.catalog.queue_existing(self.bucket, key, id, &versions)).await?;
+            match self.subject {
+                Subject::Objects => {
+                    Box::pin(self.catalog.queue_existing(self.bucket, key, id, &versions)).await?;
+                }
+                Subject::Entries => {
+                    Box::pin(self.catalog.kv().queue_entry(self.bucket, key, id)).await?;
+                }
+            }
             result.queued += 1;
         }
         result.differing_versions += 1;

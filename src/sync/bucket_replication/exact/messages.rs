@@ -10,6 +10,7 @@ use quorate_catalog::{
     DigestPage, DigestQuery, DigestScope, ReplicaChange, ReplicaOutcome, StagedReplica,
     VersionCoordinate, VersionDigest, VersionStatus,
 };
+use quorate_registry::settings::KvMode;
 
 use super::frame::RequestKind;
 
@@ -41,6 +42,12 @@ pub(super) enum Request {
     Digest(DigestQuery),
     /// Reads the current state of single versions.
     Inspect { scope: DigestScope, versions: Vec<VersionCoordinate> },
+    /// Merges the key-value entry whose state of `length` bytes follows the message.
+    ApplyEntry { key: Key, ticket: HybridTime, is_deletion: bool, is_encrypted: bool, length: u64 },
+    /// Works like `Digest` for key-value entries.
+    DigestEntries(DigestQuery),
+    /// Works like `Inspect` for key-value entries.
+    InspectEntries { scope: DigestScope, entries: Vec<VersionCoordinate> },
 }
 
 impl Request {
@@ -48,11 +55,16 @@ impl Request {
     pub(super) fn kind(&self) -> RequestKind {
         match self {
             Self::Hello => RequestKind::Hello,
+            Self::ApplyEntry { is_deletion: true, .. } => RequestKind::Delete,
+            Self::ApplyEntry { .. } => RequestKind::Object,
             Self::Apply { change, .. } if change.is_deletion() => RequestKind::Delete,
             Self::Apply { .. } | Self::Stage { .. } | Self::Chunk { .. } | Self::Discard { .. } => {
                 RequestKind::Object
             }
-            Self::Digest(_) | Self::Inspect { .. } => RequestKind::Compare,
+            Self::Digest(_)
+            | Self::Inspect { .. }
+            | Self::DigestEntries(_)
+            | Self::InspectEntries { .. } => RequestKind::Compare,
         }
     }
 
@@ -60,8 +72,14 @@ impl Request {
     pub(super) fn key(&self) -> Option<&Key> {
         match self {
             Self::Apply { change, .. } | Self::Stage { change, .. } => Some(&change.key),
-            Self::Chunk { key, .. } | Self::Discard { key, .. } => Some(key),
-            Self::Hello | Self::Digest(_) | Self::Inspect { .. } => None,
+            Self::Chunk { key, .. } | Self::Discard { key, .. } | Self::ApplyEntry { key, .. } => {
+                Some(key)
+            }
+            Self::Hello
+            | Self::Digest(_)
+            | Self::Inspect { .. }
+            | Self::DigestEntries(_)
+            | Self::InspectEntries { .. } => None,
         }
     }
 }
@@ -84,6 +102,8 @@ pub(super) enum Reply {
     },
     /// The result of [`Request::Inspect`], in the order of the request.
     Inspected(Vec<VersionStatus>),
+    /// The sender has no permission for this request about key-value entries.
+    EntriesDenied,
     /// The request failed. It is permanent if no operator action can make a retry succeed.
     Failed { reason: String, is_permanent: bool },
 }
@@ -101,5 +121,8 @@ pub(super) struct Response {
     pub(super) ticket: HybridTime,
     /// Whether the receiving bucket is versioned.
     pub(super) is_versioned: bool,
+    /// The key-value mode of the receiving bucket, unless its cluster cannot receive entries.
+    #[serde(default)]
+    pub(super) kv: Option<KvMode>,
     pub(super) reply: Reply,
 }

@@ -21,6 +21,7 @@
 //! 3. The peer is not trusted with memory: every message has a size limit.
 
 mod comparison;
+mod entries;
 mod frame;
 mod messages;
 mod peer;
@@ -28,10 +29,12 @@ mod receiver;
 mod s3_transport;
 mod sender;
 
+pub(crate) use comparison::compare_available;
 pub use comparison::{CompareOptions, Comparison, Difference, DifferenceKind, compare};
+pub use entries::{ENTRIES_LEFT_OUT, EntryObstacle, SentEntry, send_entry};
 pub use frame::{RequestKind, RequestToken};
 pub use peer::{ExactError, ExactPeer, ExactRequest, ExactTransport, PeerInfo, RESPONSE_BYTES_MAX};
 pub use quorate_catalog::{ReplicaRights, ReplicaSender};
-pub use receiver::{ExactResponse, receive};
+pub use receiver::{EntryAccess, ExactResponse, receive, receive_with_entries};
 pub use s3_transport::{QUERY_PARAMETER, SUPPORT_HEADER};
 pub use sender::{Sent, send_change};

@@ -12,7 +12,9 @@ use quorate_base::env::Monotonic;
 use quorate_base::types::Key;
 use quorate_catalog::{ByteStream, Catalog, CatalogError, DeliveryError};
 use quorate_registry::BucketRecord;
+use quorate_registry::settings::KvMode;
 
+use super::entries::EntryObstacle;
 use super::frame::{Data, RequestToken, decode_response, encode_request};
 use super::messages::{Reply, Request};
 
@@ -102,6 +104,7 @@ pub struct PeerInfo {
 #[derive(Clone, Copy)]
 struct Session {
     info: PeerInfo,
+    kv: Option<KvMode>,
     ticket: HybridTime,
     received_at: Monotonic,
 }
@@ -153,6 +156,18 @@ impl ExactPeer {
         )))
     }
 
+    /// Returns the reason why the remote bucket cannot receive the entries of `bucket`, if any.
+    pub(crate) async fn entry_obstacle(
+        &self,
+        catalog: &Catalog,
+        bucket: &BucketRecord,
+    ) -> Result<Option<EntryObstacle>, ExactError> {
+        Ok(match self.session(catalog).await?.kv.filter(|_| catalog.kv().supports_replication()) {
+            None => Some(EntryObstacle::OlderRelease),
+            Some(mode) => (mode != bucket.settings.kv).then_some(EntryObstacle::OtherMode),
+        })
+    }
+
     async fn session(&self, catalog: &Catalog) -> Result<Session, ExactError> {
         let now = catalog.coordinator().context().clock.monotonic();
         let cached = *self.session.lock();
@@ -177,6 +192,7 @@ impl ExactPeer {
         let response = decode_response(&body).ok_or_else(ExactError::invalid_response)?;
         *self.session.lock() = Some(Session {
             info: PeerInfo { is_versioned: response.is_versioned },
+            kv: response.kv,
             ticket: response.ticket,
             received_at: catalog.coordinator().context().clock.monotonic(),
         });

@@ -8,11 +8,13 @@ use http::StatusCode;
 use prometheus::IntCounterVec;
 
 use quorate_base::env::metrics;
+use quorate_base::types::Key;
 use quorate_catalog::{
-    BodySource, ByteStream, Catalog, CatalogError, ReplicaData, ReplicaError, ReplicaOutcome,
-    ReplicaSender,
+    BodySource, ByteStream, Catalog, CatalogError, ENTRY_BYTES_MAX, EntryOutcome, ReceivedEntry,
+    ReplicaData, ReplicaError, ReplicaOutcome, ReplicaSender,
 };
 use quorate_registry::BucketRecord;
+use quorate_registry::settings::ChangeSource;
 
 use super::frame::{FrameReader, RequestToken, encode_response};
 use super::messages::{DataLocation, Reply, Request, Response};
@@ -37,12 +39,36 @@ pub struct ExactResponse {
     pub body: Bytes,
 }
 
+/// A sender's permission for key-value entries, which S3 permissions do not imply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EntryAccess {
+    /// The request may concern entries.
+    Allowed,
+    /// The request may concern only objects.
+    Denied,
+}
+
 /// Handles one request from an authenticated sender. The caller must have checked that the sender
 /// may make requests of the token's kind in `bucket`. A failure is reported in the response.
 pub async fn receive(
     catalog: &Catalog,
     bucket: &BucketRecord,
     sender: &ReplicaSender,
+    token: RequestToken,
+    body: ByteStream,
+) -> ExactResponse {
+    let access = match sender {
+        ReplicaSender::Site(_) => EntryAccess::Allowed,
+        ReplicaSender::Bucket(_) => EntryAccess::Denied,
+    };
+    receive_with_entries(catalog, bucket, (sender, access), token, body).await
+}
+
+/// Works like [`receive`], which allows requests about key-value entries only from sites.
+pub async fn receive_with_entries(
+    catalog: &Catalog,
+    bucket: &BucketRecord,
+    sender: (&ReplicaSender, EntryAccess),
     token: RequestToken,
     body: ByteStream,
 ) -> ExactResponse {
@@ -64,7 +90,8 @@ pub async fn receive(
     };
     result.iter().for_each(|result| RECEIVED.with_label_values(&[*result]).inc());
     let ticket = catalog.coordinator().context().now();
-    match encode_response(&Response { ticket, is_versioned: bucket.is_versioned(), reply }) {
+    let kv = catalog.kv().supports_replication().then_some(bucket.settings.kv);
+    match encode_response(&Response { ticket, kv, is_versioned: bucket.is_versioned(), reply }) {
         Ok(body) => ExactResponse { status, body },
         Err(_) => ExactResponse { status: StatusCode::INTERNAL_SERVER_ERROR, body: Bytes::new() },
     }
@@ -89,7 +116,7 @@ const fn classify(error: &ReplicaError) -> (StatusCode, bool) {
 async fn handle(
     catalog: &Catalog,
     bucket: &BucketRecord,
-    sender: &ReplicaSender,
+    (sender, access): (&ReplicaSender, EntryAccess),
     token: RequestToken,
     body: &mut FrameReader,
 ) -> Result<Reply, ReplicaError> {
@@ -98,7 +125,9 @@ async fn handle(
         Request::Apply { change, data: DataLocation::Attached, .. } => {
             body.expect_data(change.data_length());
         }
-        Request::Chunk { length, .. } => body.expect_data(*length),
+        Request::Chunk { length, .. } | Request::ApplyEntry { length, .. } => {
+            body.expect_data(*length)
+        }
         _ => {
             body.next().await.map_err(CatalogError::from)?;
             body.verify().map_err(CatalogError::from)?;
@@ -107,6 +136,26 @@ async fn handle(
     let receiver = catalog.replica_receiver(bucket, sender)?;
     Ok(match request {
         Request::Hello => Reply::Done,
+        Request::ApplyEntry { .. } | Request::DigestEntries(_) | Request::InspectEntries { .. }
+            if access == EntryAccess::Denied =>
+        {
+            body.discard(ENTRY_BYTES_MAX as u64).await;
+            Reply::EntriesDenied
+        }
+        Request::ApplyEntry { key, ticket, is_deletion, is_encrypted, .. } => {
+            let (source, _permit) = (entry_source(sender, &key)?, catalog.kv().reserve_body()?);
+            let state = read_entry(body).await?;
+            let entry = ReceivedEntry { source, ticket, is_deletion, is_encrypted, state };
+            Reply::Applied(outcome_of(
+                Box::pin(catalog.kv().apply_entry(bucket, &key, entry)).await?,
+            )?)
+        }
+        Request::DigestEntries(query) => {
+            Box::pin(receiver.serve_entry_digests(&query)).await?.into()
+        }
+        Request::InspectEntries { scope, entries } => {
+            Reply::Inspected(Box::pin(receiver.serve_entry_statuses(&scope, &entries)).await?)
+        }
         Request::Apply { change, ticket, data } => {
             let data = match data {
                 DataLocation::Withheld => ReplicaData::Withheld,
@@ -131,4 +180,39 @@ async fn handle(
             Reply::Inspected(Box::pin(receiver.serve_statuses(&scope, &versions)).await?)
         }
     })
+}
+
+/// Returns the origin of an entry, after checking that the request was authorized for its key.
+fn entry_source(sender: &ReplicaSender, key: &Key) -> Result<ChangeSource, ReplicaError> {
+    match sender {
+        ReplicaSender::Site(name) => Ok(ChangeSource::Site(name.clone())),
+        ReplicaSender::Bucket(rights) if rights.key.as_ref() == Some(key) => {
+            Ok(ChangeSource::Replication)
+        }
+        ReplicaSender::Bucket(_) => {
+            Err(ReplicaError::Invalid("its key differs from the key of the request"))
+        }
+    }
+}
+
+async fn read_entry(body: &mut FrameReader) -> Result<Bytes, ReplicaError> {
+    if body.length() > Some(ENTRY_BYTES_MAX as u64) {
+        return Err(ReplicaError::Unready("the entry exceeds 16 MiB; resolve its siblings"));
+    }
+    let mut state = Vec::new();
+    while let Some(piece) = body.next().await.map_err(CatalogError::from)? {
+        state.extend_from_slice(&piece);
+    }
+    body.verify().map_err(CatalogError::from)?;
+    Ok(state.into())
+}
+
+const fn outcome_of(outcome: EntryOutcome) -> Result<ReplicaOutcome, ReplicaError> {
+    match outcome {
+        EntryOutcome::Applied => Ok(ReplicaOutcome::Applied),
+        EntryOutcome::Ignored => Ok(ReplicaOutcome::Ignored),
+        EntryOutcome::Conflict => Ok(ReplicaOutcome::Conflict),
+        EntryOutcome::Deferred(reason) => Err(ReplicaError::Unready(reason)),
+        EntryOutcome::Invalid => Err(ReplicaError::Invalid("the key-value entry is malformed")),
+    }
 }

@@ -17,6 +17,7 @@
 //!   when it learns the new term.
 
 mod conflicts;
+mod entries;
 mod failover;
 mod jobs;
 mod lag;

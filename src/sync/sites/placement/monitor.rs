@@ -72,6 +72,9 @@ pub(super) struct StatusReport {
     failed_over: BTreeMap<String, u64>,
     /// Whether the site holds writes that were set aside.
     has_conflicts: bool,
+    /// Whether the site's release can receive key-value entries.
+    #[serde(default)]
+    accepts_entries: bool,
 }
 
 impl StatusReport {
@@ -174,6 +177,9 @@ impl Placements {
         others.retain(|site| Some(site) != local.as_ref());
         self.monitor.observations.lock().retain(|site, _| others.contains(site));
         join_all(others.iter().map(|site| self.poll_site(site))).await;
+        let is_older =
+            |site: &&String| self.monitor.report(site).is_some_and(|it| !it.accepts_entries);
+        self.catalog.kv().set_older_sites(others.iter().filter(is_older).cloned().collect());
         if local.is_some() {
             self.monitor.has_polled.store(true, Ordering::Release);
             if let Ok(has_conflicts) = Box::pin(self.has_local_conflicts()).await {
@@ -254,6 +260,7 @@ impl Placements {
             is_complete: counted.unresponsive.is_empty(),
             failed_over: failed_over.collect(),
             has_conflicts: self.monitor.has_conflicts.load(Ordering::Relaxed),
+            accepts_entries: self.catalog.kv().supports_replication(),
         };
         *self.monitor.own.lock() = Some((now, digest, report.clone()));
         Ok(report)

@@ -42,7 +42,7 @@ pub(super) struct BucketState {
     pub(super) frozen: Option<Freeze>,
     /// Whether the bucket has open multipart uploads.
     pub(super) has_uploads: bool,
-    /// Whether the bucket has key-value rows.
+    /// Whether the bucket has key-value entries that some site cannot replicate.
     pub(super) has_values: bool,
     /// Whether an import into the bucket is running.
     pub(super) is_importing: bool,
@@ -132,7 +132,8 @@ impl Placements {
         let (bucket, placement) = self.placed(name)?;
         let first = ListUploads { max: 1, ..ListUploads::default() };
         let uploads = Box::pin(self.catalog.uploads().list(&bucket, &first)).await?.uploads;
-        let has_values = Box::pin(self.catalog.has_values(&bucket)).await?;
+        let has_values = !self.catalog.kv().can_replicate_to_all_sites()
+            && Box::pin(self.catalog.has_values(&bucket)).await?;
         let (subscriptions, mut undelivered) = (&bucket.settings.subscriptions, BTreeMap::new());
         for subscription in subscriptions.of(Purpose::Site) {
             if !self.catalog.is_drained(&bucket, subscription.id).await? {
@@ -177,8 +178,8 @@ impl BucketState {
     pub(super) fn check_copyable(&self, name: &str) -> Result<(), PlacementError> {
         let obstacle = match self {
             Self { has_values: true, .. } => {
-                "it has key-value data, which is not replicated; move the values to a bucket of \
-                 their own, or delete them"
+                "it has key-value data, which a site with an older release cannot replicate; \
+                 upgrade all sites"
             }
             Self { is_importing: true, .. } => "an import is running; wait until it has finished",
             _ => return Ok(()),

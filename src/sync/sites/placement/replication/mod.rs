@@ -21,7 +21,9 @@ use crate::bucket_replication::exact::{
 use crate::sites::Sites;
 use quorate_base::env::log;
 use quorate_base::types::{BucketId, Key};
-use quorate_catalog::{BodyError, CatalogError, Delivery, DeliveryError, DeliveryRequest};
+use quorate_catalog::{
+    BodyError, CatalogError, Delivery, DeliveryError, DeliveryRequest, EntryDelivery,
+};
 use quorate_network::client::outbound::{read_body, stream_body};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::Purpose;
@@ -210,6 +212,10 @@ impl Placements {
 
 #[async_trait]
 impl Delivery for Placements {
+    async fn deliver_entry(&self, request: &EntryDelivery<'_>) -> Result<(), DeliveryError> {
+        Box::pin(self.send_entry_to_site(request)).await
+    }
+
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
         let site = &request.subscription.target;
         let peer = self.peer(request.bucket, site);

@@ -1,0 +1,96 @@
+//! The rules that decide where an entry may be written, and which subscriptions receive it.
+
+use std::sync::Arc;
+
+use crate::error::CatalogError;
+use quorate_base::env::mutation::has_bug;
+use quorate_base::types::Key;
+use quorate_cluster::tables::Level;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{
+    ChangeSource, Purpose, ReplicationRule, Subscription, SubscriptionId, Tags,
+};
+
+use super::handle::{KeyInBucket, KvStore};
+
+/// Returns the rule that applies to an entry. Entries have no tags.
+pub(super) fn rule_for<'a>(rules: &'a [ReplicationRule], key: &Key) -> Option<&'a ReplicationRule> {
+    ReplicationRule::applicable(rules, key.as_str(), &Tags::default())
+}
+
+/// Returns whether a subscription receives the entry `key`.
+pub(super) fn selects_entry(subscription: &Subscription, key: &Key) -> bool {
+    subscription.purpose() == Purpose::Site
+        || rule_for(subscription.replication_rules(), key).is_some()
+}
+
+/// Rejects a write that this site must not accept. Clients write entries only at the home, even in
+/// the mode `active`, because conditions and leases need one order.
+pub(super) fn check_entry_write(
+    bucket: &BucketRecord,
+    source: &ChangeSource,
+) -> Result<(), CatalogError> {
+    let reason = match source {
+        // A frozen bucket still serves reads, which record expiries.
+        ChangeSource::Lifecycle => None,
+        ChangeSource::Client if !bucket.settings.is_home() => {
+            Some("this site is no longer the home of the bucket; retry the request".to_owned())
+        }
+        _ => bucket.settings.write_refusal(source),
+    };
+    reason.map_or(Ok(()), |reason| Err(CatalogError::SlowDown { reason }))
+}
+
+/// Returns the level for a write of siblings. A switch asks only a majority of the replicas for
+/// pending changes, so a bucket with site copies acknowledges no write that a majority lacks.
+pub(super) fn write_level(bucket: &BucketRecord, level: Level) -> Level {
+    let n = usize::from(bucket.n);
+    match bucket.settings.has_site_copies()
+        && level.is_sloppy()
+        && !has_bug("sloppy-write-with-copies")
+    {
+        false => level,
+        true if level.writes(n) > Level::Strict.writes(n) => Level::All,
+        true => Level::Strict,
+    }
+}
+
+impl KvStore<'_> {
+    /// Returns the subscriptions that must learn about a change from `source`.
+    pub(super) fn entry_subscribers(
+        self,
+        (bucket, key): KeyInBucket<'_>,
+        source: &ChangeSource,
+    ) -> Vec<SubscriptionId> {
+        let is_passed_on = |it: &&Subscription| match source {
+            ChangeSource::Site(_) if has_bug("entry-not-relayed") => false,
+            ChangeSource::Site(sender) => it.purpose() != Purpose::Site || it.target != *sender,
+            ChangeSource::Replication => it.purpose() == Purpose::Site,
+            _ => true,
+        };
+        let selected = bucket
+            .settings
+            .subscriptions
+            .iter()
+            .filter(|it| selects_entry(it, key) && self.supports_replication());
+        selected.filter(is_passed_on).map(|it| it.id).collect()
+    }
+
+    /// Records the sites whose release cannot receive entries.
+    #[doc(hidden)]
+    pub fn set_older_sites(self, sites: Vec<String>) {
+        self.catalog.outbox.older_sites.store(Arc::new(sites));
+    }
+
+    /// Returns whether this site and all other sites can exchange entries, as far as is known.
+    #[doc(hidden)]
+    pub fn can_replicate_to_all_sites(self) -> bool {
+        self.supports_replication() && self.catalog.outbox.older_sites.load().is_empty()
+    }
+
+    pub(super) fn can_replicate_to_copies(self, bucket: &BucketRecord) -> bool {
+        let older = self.catalog.outbox.older_sites.load();
+        self.supports_replication()
+            && bucket.settings.subscriptions.of(Purpose::Site).all(|it| !older.contains(&it.target))
+    }
+}

@@ -1,0 +1,79 @@
+//! The sender of key-value entries.
+
+use futures_util::{StreamExt as _, stream};
+use serde::{Deserialize, Serialize};
+
+use quorate_catalog::{Catalog, EntryDelivery, LostEntry, OutgoingEntry, ReplicaOutcome};
+
+use super::messages::{Reply, Request};
+use super::peer::{ExactError, ExactPeer};
+
+/// The start of the error with which reports say that a target lacks the key-value entries.
+pub const ENTRIES_LEFT_OUT: &str = "key-value entries are left out";
+
+/// The reason that a destination cannot receive key-value entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum EntryObstacle {
+    /// The destination receives plain S3 requests.
+    #[error("the target receives plain S3 requests; back them up with 'quorate kv export'")]
+    PlainTarget,
+    /// A member of either cluster lacks the feature.
+    #[error("a node of the source or the destination runs an older release; upgrade it")]
+    OlderRelease,
+    /// Only one of the buckets stores siblings.
+    #[error("the destination bucket has another key-value mode; create it with the same --kv")]
+    OtherMode,
+    /// The target's access key has no access to the key-value API.
+    #[error("the target's access key needs kv:PutValue, kv:DeleteValue and kv:ListKeys")]
+    Denied,
+}
+
+impl EntryObstacle {
+    /// Returns the text for reports.
+    pub(crate) fn to_report(self) -> String {
+        format!("{ENTRIES_LEFT_OUT}, because {self}")
+    }
+}
+
+/// The result of sending an entry.
+pub enum SentEntry {
+    /// The peer has this state or a later one, or there was nothing to send.
+    Delivered,
+    /// The peer has written the register in a later term, so this write must be set aside.
+    Lost(LostEntry),
+    /// The peer cannot receive entries.
+    LeftOut(EntryObstacle),
+}
+
+/// Sends the current state of an entry.
+///
+/// # Errors
+/// Returns an error if the peer has not acknowledged the entry.
+pub async fn send_entry(
+    catalog: &Catalog,
+    peer: &ExactPeer,
+    request: &EntryDelivery<'_>,
+) -> Result<SentEntry, ExactError> {
+    if let Some(obstacle) = peer.entry_obstacle(catalog, request.bucket).await? {
+        return Ok(SentEntry::LeftOut(obstacle));
+    }
+    // The ticket must be older than the read.
+    let ticket = peer.ticket(catalog, request.bucket).await?;
+    let Some(entry) = request.read_outgoing().await? else { return Ok(SentEntry::Delivered) };
+    let OutgoingEntry { state, is_deletion, is_encrypted, if_lost, .. } = entry;
+    if is_encrypted && !peer.transport.is_confidential() {
+        let reason = "cannot send an encrypted value over plain HTTP; use an https URL";
+        return Err(ExactError::Retry(reason.to_owned()));
+    }
+    let (key, length) = (request.key.clone(), state.len() as u64);
+    let apply = Request::ApplyEntry { key, ticket, is_deletion, is_encrypted, length };
+    let data = (stream::iter([Ok(state)]).boxed(), length);
+    match (peer.call(catalog, &apply, Some(data)).await?, if_lost) {
+        (Reply::Applied(ReplicaOutcome::Applied | ReplicaOutcome::Ignored), _) => {
+            Ok(SentEntry::Delivered)
+        }
+        (Reply::Applied(ReplicaOutcome::Conflict), Some(lost)) => Ok(SentEntry::Lost(lost)),
+        (Reply::EntriesDenied, _) => Ok(SentEntry::LeftOut(EntryObstacle::Denied)),
+        _ => Err(ExactError::invalid_response()),
+    }
+}

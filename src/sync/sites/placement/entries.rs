@@ -1,0 +1,70 @@
+//! The delivery of key-value entries to the other sites of a bucket.
+
+use futures_util::{StreamExt as _, stream};
+
+use quorate_catalog::{DeliveryError, EntryDelivery, LostEntry};
+use quorate_registry::settings::Purpose;
+
+use crate::bucket_replication::exact::{SentEntry, send_entry};
+
+use super::Placements;
+use super::conflicts::{ConflictKind, LostWrite, SavedData};
+
+impl Placements {
+    /// Delivers an entry. It is never left out, because the copy could become the home.
+    pub(super) async fn send_entry_to_site(
+        &self,
+        request: &EntryDelivery<'_>,
+    ) -> Result<(), DeliveryError> {
+        let peer = self.peer(request.bucket, &request.subscription.target);
+        match Box::pin(send_entry(&self.catalog, &peer, request)).await? {
+            SentEntry::Delivered => Ok(()),
+            SentEntry::LeftOut(obstacle) => Err(DeliveryError::Retry(obstacle.to_string())),
+            SentEntry::Lost(lost) => self.set_entry_aside(request, lost).await,
+        }
+    }
+
+    /// Works like [`Placements::withholds`] for an entry. A value from the backup may have been deleted
+    /// since, or may never have been delivered, so it is set aside instead of sent.
+    ///
+    /// # Errors
+    /// Returns [`DeliveryError::Retry`] while that cannot be decided.
+    #[doc(hidden)]
+    pub async fn withholds_entry(
+        &self,
+        request: &EntryDelivery<'_>,
+    ) -> Result<bool, DeliveryError> {
+        let until = Box::pin(self.stale_for(request.bucket, request.subscription)).await?;
+        let Some(until) = until.filter(|until| request.is_value_from_before(*until)) else {
+            return Ok(false);
+        };
+        if request.subscription.purpose() == Purpose::Site {
+            let values = request.values_pending_at(until);
+            for lost in values.map_err(|error| DeliveryError::Retry(error.to_string()))? {
+                self.set_entry_aside(request, lost).await?;
+            }
+        }
+        Ok(true)
+    }
+
+    async fn set_entry_aside(
+        &self,
+        request: &EntryDelivery<'_>,
+        lost: LostEntry,
+    ) -> Result<(), DeliveryError> {
+        let saved =
+            Box::pin(self.save_conflict(request.bucket, request.key, lost_write(lost))).await;
+        saved.map_err(|error| {
+            DeliveryError::Retry(format!("cannot set a conflicting write aside: {error}"))
+        })
+    }
+}
+
+fn lost_write(
+    LostEntry { write: (time, id), value, headers, is_encrypted, .. }: LostEntry,
+) -> LostWrite {
+    let kind = if value.is_some() { ConflictKind::Put } else { ConflictKind::Delete };
+    let value = value.unwrap_or_default();
+    let (length, bytes) = (value.len() as u64, stream::iter([Ok(value)]).boxed());
+    LostWrite { time, id, kind, data: Some(SavedData { bytes, length, headers, is_encrypted }) }
+}
