@@ -55,6 +55,13 @@ impl ActorEpochs {
         Self { node, boot, next: AtomicU64::new(0), min_epoch: AtomicU64::new(0), pages }
     }
 
+    /// Returns this state without the epochs below `epoch`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn starting_at(self, epoch: u64) -> Self {
+        Self { next: AtomicU64::new(epoch), min_epoch: AtomicU64::new(epoch), ..self }
+    }
+
     /// Returns the actor for the next write to the key with hash `key`. `seen` is the version
     /// vector of the local record. The caller must hold the key lock.
     #[must_use]

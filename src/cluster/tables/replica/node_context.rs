@@ -60,6 +60,8 @@ impl NodeContext {
         environment: (Arc<dyn Clock>, Arc<dyn Entropy>, Arc<dyn Tasks>),
     ) -> Arc<Self> {
         let (clock, entropy, tasks) = environment;
+        // A restore from a cold copy repeats a boot counter whose dots other clusters remember.
+        let first_epoch = clock.wall().0 << 12;
         Arc::new(Self {
             node,
             boot,
@@ -68,7 +70,7 @@ impl NodeContext {
             tasks,
             clocks: Arc::default(),
             hybrid: Mutex::new(HybridClock::new(lower_bound, CLOCK_DRIFT_MAX)),
-            kv_actors: ActorEpochs::new(node, boot),
+            kv_actors: ActorEpochs::new(node, boot).starting_at(first_epoch),
             actors: ActorEpochs::new(node, boot),
             layout_version: AtomicU64::new(0),
             failures: AtomicU64::new(0),
