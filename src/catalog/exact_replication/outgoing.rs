@@ -21,7 +21,7 @@ use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_cluster::tables::ReadDetail;
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::{EventKind, ReplicationRule, SubscriptionRules};
+use quorate_registry::settings::{EventKind, Purpose, ReplicationRule, SubscriptionRules};
 
 use super::change::{ReplicaChange, SourceEncryption, SourceObject, SourceState};
 
@@ -163,7 +163,7 @@ impl Catalog {
                 let (rules, tags) = (subscription.replication_rules(), &object.settings.tags);
                 let rule = ReplicationRule::applicable(rules, key.as_str(), tags);
                 object.class = rule.and_then(|rule| rule.storage_class).unwrap_or(object.class);
-                Box::pin(self.with_object(bucket, marker, object, inline)).await.map(Some)
+                Box::pin(self.with_object(request, marker, object, inline)).await.map(Some)
             }
             None => Ok(Some(without_data(marker))),
         }
@@ -172,13 +172,14 @@ impl Catalog {
     /// Completes `change` with an object, and opens the object's data.
     async fn with_object(
         &self,
-        bucket: &BucketRecord,
+        DeliveryRequest { bucket, subscription, .. }: DeliveryRequest<'_>,
         mut change: ReplicaChange,
         object: StoredObject,
         inline: Bytes,
     ) -> Result<OutgoingReplica, CatalogError> {
         let mut head = object.to_record(&change.key, UnixMillis(change.written.millis()));
-        let encryption = source_encryption(head.encryption.as_deref(), bucket);
+        let encryption =
+            source_encryption(head.encryption.as_deref(), bucket, subscription.purpose());
         let is_ciphertext = matches!(encryption, SourceEncryption::Customer(_));
         change.stamps = object.stamps_at(change.written);
         change.state = SourceState::Object(Box::new(SourceObject {
@@ -205,9 +206,15 @@ fn deleted_in(row: &impl OutboxRow) -> Option<Stamps> {
     row.outbox()?.deleted.as_deref().cloned()
 }
 
-fn source_encryption(encryption: Option<&Encryption>, bucket: &BucketRecord) -> SourceEncryption {
+fn source_encryption(
+    encryption: Option<&Encryption>,
+    bucket: &BucketRecord,
+    purpose: Purpose,
+) -> SourceEncryption {
     let Some(encryption) = encryption else { return SourceEncryption::Plain };
-    if let Some((name, attributes)) = encryption.original_key() {
+    if let Some((name, attributes)) =
+        encryption.original_key().filter(|_| purpose == Purpose::Replication)
+    {
         return SourceEncryption::Named(name, attributes);
     }
     match &encryption.kept_by {

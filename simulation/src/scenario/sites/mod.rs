@@ -131,7 +131,7 @@ impl Run {
             let seed = seed.of("round").with(round);
             let incident = match self.features.sites {
                 1 => Incident::Partition,
-                _ => Incident::draw(seed, round + 1 == rounds),
+                _ => Incident::draw(seed, rounds - round - 1),
             };
             self.note(&format!("round {round}: {incident:?} with the home {}", self.home()?.name));
             match incident {

@@ -35,9 +35,9 @@ pub(super) enum Incident {
 }
 
 impl Incident {
-    pub(super) fn draw(seed: Seed, is_last: bool) -> Self {
+    pub(super) fn draw(seed: Seed, remaining_rounds: u64) -> Self {
         match seed.of("incident").between(0, 9) {
-            _ if is_last && seed.of("loss").happens(250) => Self::Loss,
+            _ if remaining_rounds == 0 && seed.of("loss").happens(250) => Self::Loss,
             0 => Self::OneWayCut,
             1 => Self::Partition,
             2 => Self::Switch,
