@@ -334,3 +334,18 @@ fn backup_without_deletions_adds_up_a_counter_that_two_sites_created() {
         assert_everywhere(&sites, 3, "2").await;
     });
 }
+
+#[test]
+fn write_of_an_isolated_node_is_sent_after_a_later_delivery() {
+    with_buckets_in_mode(KvMode::Siblings, 11, 2, |sites| async move {
+        sites.subscribe(0, vec![1], backup_rules(ReplicationRule::default())).await;
+        super::expiry::isolate(&sites, 2);
+        entry(&sites, 0).via(2, Level::Eventual).increment(10).await;
+        entry(&sites, 0).increment(1).await;
+        sites.sleep(30).await;
+        assert_eq!(entry(&sites, 1).text().await, "1");
+        super::expiry::rejoin(&sites, 2).await;
+
+        assert_everywhere(&sites, 2, "11").await;
+    });
+}

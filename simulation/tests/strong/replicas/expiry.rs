@@ -20,7 +20,7 @@ pub(super) fn isolate(sites: &Sites, node: u8) {
     links_of(node).for_each(|(from, to)| sites.cluster().world().network().cut(id(from), id(to)));
 }
 
-async fn rejoin(sites: &Sites, node: u8) {
+pub(super) async fn rejoin(sites: &Sites, node: u8) {
     links_of(node).for_each(|(from, to)| sites.cluster().world().network().heal(id(from), id(to)));
     sites.sleep(45).await;
 }
