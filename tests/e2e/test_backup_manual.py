@@ -43,6 +43,11 @@ def follow(heading: str, directory: pathlib.Path) -> None:
     )
 
 
+def kv(node: Node, key: tuple[str, str], *arguments: str) -> str:
+    flags = ["--endpoint", node.kv_url, "--access-key-id", key[0], f"--secret-access-key={key[1]}"]
+    return str(node.cli("kv", *arguments, *flags).stdout)
+
+
 def snapshot(s3: Any) -> list[Any]:
     """Returns every delete marker, and everything that a client can read about each version."""
     listing = s3.list_object_versions(**BUCKET)
@@ -91,6 +96,10 @@ def test_the_manual_restores_everything_and_leaves_the_backup_unchanged(
     (tmp_path / "passphrase").write_text("correct horse battery\n")
     (tmp_path / "quorate").symlink_to(pathlib.Path(production.binary).resolve())
     fill(production)
+    kv(production, key, "put", "photos", "value", "text", "--ttl", "3600")
+    kv(production, key, "increment", "photos", "counter")
+    kv(production, key, "add", "photos", "set", "milk")
+    entries = kv(production, key, "export", "photos")
     # The backup cluster lacks the other key.
     backup.cli("encryption", "create", "hr")
 
@@ -100,6 +109,7 @@ def test_the_manual_restores_everything_and_leaves_the_backup_unchanged(
     follow("Restoring into a new cluster", tmp_path)
 
     assert snapshot(new.s3(key)) == original
+    assert kv(new, key, "export", "photos") == entries and len(entries.splitlines()) == 3
     assert state(new, "photos")["rules"] == 0
     assert backup.s3().head_object(**BUCKET, Key="held")["SSEKMSKeyId"] == "hr"
 
