@@ -274,15 +274,6 @@ impl Incoming {
         }
     }
 
-    /// Returns the subscribers of a version that is being linked, if it has any. A duplicate may follow
-    /// an interrupted attempt, but it must not circulate between the sites forever.
-    pub(super) fn relay_of_link(&self, is_duplicate: bool) -> Option<Relay> {
-        match is_duplicate && self.change.is_relayed {
-            true => self.is_from_site().then_some(Relay::Backfill),
-            false => Some(self.relay(None)),
-        }
-    }
-
     /// Returns the contents of the replica if it replaces the state `replaced`, or `None`
     /// if its data is missing.
     pub(super) fn contents(&self, replaced: ChangeStamp) -> Option<VersionContents> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::change_recorder::{Effect, ReplicaEffect};
+use crate::change_recorder::{Effect, Relay, ReplicaEffect};
 use crate::error::CatalogError;
 use crate::object_record::RecordUpdate;
 use crate::row_keys::object_row;
@@ -162,19 +162,7 @@ impl ReplicaReceiver<'_> {
             }
             _ => Link::Current(current_state(name, &contents, before, None)),
         };
-        // A change of the metadata has its event in the version's row, unless it brought the data.
-        let is_new = incoming.body.is_some() || !incoming.change.kind.is_metadata_change();
-        let is_duplicate =
-            stored != ReplicaOutcome::Applied && before.is_some_and(|before| before.name >= name);
-        let relay = incoming.relay_of_link(is_duplicate).filter(|_| is_new);
-        let effect = ReplicaEffect {
-            kind: relay.map(|_| incoming.event_kind()),
-            null_term: incoming.change.null_term.filter(|_| incoming.is_from_site()),
-            relay: relay.unwrap_or_default(),
-            version: Some(incoming.change.id()),
-            object: contents.object.clone(),
-            ..ReplicaEffect::default()
-        };
+        let effect = link_effect(incoming, (before, stored), &contents);
         let expected = record.map(|record| record.version.first_order());
         let step = move |current: Option<&ObjectRow>, inline: &Bytes| {
             if current.map(|row| row.version.first_order()) != expected {
@@ -229,6 +217,32 @@ impl Link {
                 ..RecordUpdate::unchanged(current, inline)
             },
         }
+    }
+}
+
+/// Returns the meaning of a link for subscribers. `stored` is the result of storing the version's row.
+fn link_effect(
+    incoming: &Incoming,
+    (before, stored): (Option<VersionState>, ReplicaOutcome),
+    contents: &VersionContents,
+) -> ReplicaEffect {
+    // A change of the metadata has its event in the version's row, unless it brought the data.
+    let is_new = incoming.body.is_some() || !incoming.change.kind.is_metadata_change();
+    let is_duplicate = stored != ReplicaOutcome::Applied
+        && before.is_some_and(|before| before.name >= incoming.change.name);
+    // A duplicate may follow an interrupted attempt, but must not circulate between sites forever.
+    let relay = match is_duplicate && incoming.change.is_relayed {
+        true => incoming.is_from_site().then_some(Relay::Backfill),
+        false => Some(incoming.relay(None)),
+    }
+    .filter(|_| is_new);
+    ReplicaEffect {
+        kind: relay.map(|_| incoming.event_kind()),
+        null_term: incoming.change.null_term.filter(|_| incoming.is_from_site()),
+        relay: relay.unwrap_or_default(),
+        version: Some(incoming.change.id()),
+        object: contents.object.clone(),
+        ..ReplicaEffect::default()
     }
 }
 
