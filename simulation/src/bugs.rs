@@ -1,7 +1,7 @@
 //! The list of all planted bugs. New bugs are added here, because the exported enum behind
 //! [`TABLE`] cannot gain variants.
 
-use crate::mutations::{Detector, TABLE};
+use crate::mutations::{Detector, SeedRange, TABLE, TestName};
 
 /// A planted bug and the check that detects it.
 #[derive(Clone, Copy, Debug)]
@@ -31,5 +31,315 @@ pub fn all() -> Vec<Bug> {
     variants.chain(NAMED.iter().copied()).collect()
 }
 
+/// The name of a bug and its faulty behaviour, or the module of a test and its name.
+type Pair = (&'static str, &'static str);
+
+const fn test((name, about): Pair, (target, test): Pair, symptom: &'static str) -> Bug {
+    Bug {
+        name,
+        about,
+        detector: Detector::Test(TestName { target, name: test }),
+        seconds: 1,
+        symptom,
+    }
+}
+
+/// Describes a bug that one round of the scenario `sites` detects, from the seed `first` onward.
+const fn sites((name, about): Pair, first: u64, symptom: &'static str) -> Bug {
+    let seeds = SeedRange { scenario: "sites", first, last: first + 200, seconds: 20 };
+    Bug { name, about, detector: Detector::Seeds(seeds), seconds: 2, symptom }
+}
+
 /// The bugs that the code tests for with `has_bug`.
-pub const NAMED: &[Bug] = &[];
+pub const NAMED: &[Bug] = &[
+    test(
+        ("expiry-ranked-by-time", "An expiry is ordered by its own time."),
+        ("site_merge", "expiry_does_not_affect_a_write_that_it_has_not_seen"),
+        "a new object is gone",
+    ),
+    test(
+        ("expiry-without-copies", "A home expires objects without asking its copies."),
+        ("site_merge", "replaced_home_does_not_expire_a_version_that_is_current_again"),
+        "the current version is gone",
+    ),
+    test(
+        ("change-not-relayed", "A site relays only deletions."),
+        ("site_merge", "write_reaches_a_third_site_although_its_home_cannot"),
+        "an object is missing",
+    ),
+    test(
+        ("locked-deletion-blocks", "A site keeps rejecting the deletion of a locked version."),
+        ("site_merge", "concurrent_hold_voids_a_deletion_until_it_is_released"),
+        "a held version is missing",
+    ),
+    test(
+        ("latest-lock-wins", "The latest metadata change replaces all locks."),
+        ("site_merge", "concurrent_retentions_merge_into_the_stricter_mode_and_the_later_date"),
+        "a compliance retention is lost",
+    ),
+    test(
+        ("rule-dated-before-fence", "A replication rule counts from before its fence."),
+        ("site_merge", "write_that_overlaps_with_a_new_rule_is_not_falsely_completed"),
+        "an unsent object is COMPLETED",
+    ),
+    sites(
+        ("backup-ignores-terms", "A target orders the writes of sites by time."),
+        4,
+        "I14: the backup has the losing write",
+    ),
+    sites(
+        ("event-not-corrected", "The winner of a conflict gets no later event."),
+        471,
+        "I3: the last event describes the losing write",
+    ),
+    sites(
+        ("backup-not-inherited", "A copy queues nothing for replication targets."),
+        7,
+        "I14: an unsent object is COMPLETED",
+    ),
+    sites(
+        ("leaving-copy-unsubscribed", "A copy loses its subscription when its removal starts."),
+        34,
+        "I2: a write is lost",
+    ),
+    sites(
+        ("null-version-not-saved", "A null version of another term is not a conflict."),
+        99,
+        "I2: a write is lost",
+    ),
+    sites(
+        ("conflict-bucket-name-fixed", "A site needs the usual name for its conflict bucket."),
+        77,
+        "I3: the sites do not settle",
+    ),
+    sites(
+        ("wait-trusts-first-read", "A waiting read ignores failed polls."),
+        8,
+        "I14: 304 after a change",
+    ),
+    test(
+        ("site-restore-undetected", "A site does not notice that it was restored."),
+        ("strong", "site_registry::control_plane::restored_site_never_serves_its_old_state"),
+        "old keys and objects are served",
+    ),
+    test(
+        ("restored-site-keeps-its-copies", "A restored site does not refill its copies."),
+        ("strong", "site_registry::control_plane::restored_site_never_serves_its_old_state"),
+        "old objects are served",
+    ),
+    test(
+        ("restored-changes-resent", "A restored site delivers its old pending changes."),
+        (
+            "strong",
+            "site_registry::control_plane::\
+             restored_site_delivers_its_new_writes_and_sets_its_old_ones_aside",
+        ),
+        "a stale write is sent instead of saved",
+    ),
+    test(
+        ("restored-site-revives-bucket", "A restored site keeps a bucket that was deleted."),
+        ("strong", "site_registry::control_plane::restored_site_does_not_revive_a_deleted_bucket"),
+        "a deleted bucket returns",
+    ),
+    test(
+        ("rival-placement-not-merged", "The principal's placement replaces a rival placement."),
+        (
+            "strong",
+            "site_registry::control_plane::\
+             copy_that_is_dropped_during_its_failover_receives_the_later_changes",
+        ),
+        "a failover is discarded",
+    ),
+    test(
+        ("rival-homes-share-term", "Two failovers of one home choose the same term."),
+        ("strong", "site_registry::control_plane::rival_homes_converge_and_save_the_losing_write"),
+        "the losing write is not saved",
+    ),
+    test(
+        ("emptied-copy-not-refilled", "A merged placement trusts a copy that was deleted."),
+        (
+            "strong",
+            "site_registry::control_plane::\
+             copy_that_was_deleted_during_a_failover_is_not_served_empty",
+        ),
+        "an empty copy is ready",
+    ),
+    test(
+        ("verify-ignores-rival-home", "A verification does not compare placements."),
+        (
+            "strong",
+            "site_registry::control_plane::\
+             verification_fails_while_the_sites_disagree_about_the_home",
+        ),
+        "two homes agree",
+    ),
+    test(
+        ("lag-ignores-silence", "The lag is taken from the last report."),
+        ("strong", "site_registry::control_plane::lag_grows_on_both_sides_of_a_network_partition"),
+        "the lag stays near zero",
+    ),
+    test(
+        ("disabled-key-forwarded", "A site forwards the requests of a disabled key."),
+        ("strong", "site_registry::control_plane::disabled_key_is_not_forwarded"),
+        "a disabled key writes",
+    ),
+    test(
+        ("removed-site-keeps-key", "The removal of a site keeps the site key."),
+        ("strong", "site_registry::removal_replaces_the_site_key_at_a_site_that_was_down"),
+        "the site key is unchanged",
+    ),
+    test(
+        ("site-key-not-passed-on", "A site that was down does not receive the new site key."),
+        ("strong", "site_registry::removal_replaces_the_site_key_at_a_site_that_was_down"),
+        "a returning site is locked out",
+    ),
+    test(
+        (
+            "origin-listing-assumed-sorted",
+            "A client's listing assumes that the origin lists in byte order.",
+        ),
+        ("strong", "foreign_store::import_lists_and_copies_every_key_with_its_tags"),
+        "keys are not listed",
+    ),
+    test(
+        ("import-skips-unsorted-keys", "The scan drops keys that sort before the previous page."),
+        ("strong", "foreign_store::import_lists_and_copies_every_key_with_its_tags"),
+        "keys are not imported",
+    ),
+    test(
+        ("import-skips-directory-objects", "The scan does not look up directory names."),
+        ("strong", "foreign_store::import_lists_and_copies_every_key_with_its_tags"),
+        "a key is not imported",
+    ),
+    test(
+        ("import-trusts-tag-count", "Tags are read only if the origin sends their count."),
+        ("strong", "foreign_store::import_lists_and_copies_every_key_with_its_tags"),
+        "tags are lost",
+    ),
+    test(
+        ("import-forgets-served-keys", "An object that was served but not listed is not kept."),
+        ("strong", "foreign_store::import_keeps_the_unlisted_objects_that_it_served"),
+        "a served object is not counted",
+    ),
+    test(
+        ("destination-assumed-sorted", "A plain verification assumes byte order."),
+        ("strong", "foreign_store::verification_reports_each_difference_once"),
+        "false differences",
+    ),
+    test(
+        ("replica-forgets-key-name", "A replica under another key forgets the original KMS key."),
+        ("strong", "replicas::restore::kms_key_survives_a_backup_under_another_key"),
+        "the restored object uses SSE-S3",
+    ),
+    test(
+        ("restore-uses-default-key", "A restored object gets the bucket's default key."),
+        ("strong", "replicas::restore::kms_key_survives_a_backup_under_another_key"),
+        "the restored object uses SSE-S3",
+    ),
+    test(
+        ("restore-replicates-to-backup", "The import of an export enables replication rules."),
+        ("strong", "replicas::restore::restored_rule_does_not_overwrite_the_backup"),
+        "the backup is overwritten",
+    ),
+    test(
+        ("stale-read-removes-expired", "A read of one replica removes an expired set."),
+        ("strong", "replicas::expiry::read_that_misses_a_renewal_removes_no_member"),
+        "a member is lost",
+    ),
+    test(
+        ("stale-update-removes-expired", "An update at one replica removes an expired counter."),
+        ("strong", "replicas::expiry::update_that_misses_a_renewal_removes_no_increment"),
+        "increments are lost",
+    ),
+    test(
+        ("expiry-ignores-other-clusters", "An expired set is removed without the other sites."),
+        ("strong", "replicas::expiry::expiry_at_a_disconnected_site_loses_to_a_renewal"),
+        "a member is lost",
+    ),
+    test(
+        ("register-expiry-is-a-write", "The expiry of a register is ordered by its own time."),
+        ("strong", "replicas::expiry::expiry_at_a_disconnected_site_loses_to_a_renewal"),
+        "a set is lost",
+    ),
+    test(
+        ("mark-covers-later-write", "A delivery mark also covers other states."),
+        ("strong", "replicas::entries::write_of_an_isolated_node_is_sent_after_a_later_delivery"),
+        "increments are lost",
+    ),
+    test(
+        ("foreign-actor-writes", "A node writes with an actor of another bucket."),
+        ("strong", "replicas::entries::every_increment_arrives_once_over_unreliable_links"),
+        "increments are lost",
+    ),
+    test(
+        ("old-sibling-counts-as-purged", "A received sibling is dated by its write."),
+        (
+            "strong",
+            "replicas::entries::comparison_finds_and_repairs_an_entry_below_the_purge_watermark",
+        ),
+        "an entry is missing",
+    ),
+    test(
+        ("entries-not-compared", "A comparison covers only objects."),
+        (
+            "strong",
+            "replicas::entries::comparison_finds_and_repairs_an_entry_below_the_purge_watermark",
+        ),
+        "no difference is found",
+    ),
+    test(
+        ("pending-entry-purged", "An undelivered deletion counts as a tombstone."),
+        ("strong", "replicas::entries::deletion_outlasts_an_outage_and_is_then_purged"),
+        "a deleted value stays",
+    ),
+    test(
+        ("entry-ticket-ignored", "The write of a received entry starts at its arrival."),
+        (
+            "strong",
+            "replicas::entries::delayed_entry_does_not_return_after_its_deletion_was_purged",
+        ),
+        "a deleted value returns",
+    ),
+    test(
+        ("entries-not-backfilled", "A backfill covers only objects."),
+        ("strong", "replicas::entries::backfill_copies_an_entry_and_keeps_its_tag"),
+        "an entry is missing",
+    ),
+    test(
+        ("entry-not-relayed", "A site does not relay received entries."),
+        ("strong", "replicas::entries::entry_reaches_the_backup_through_another_site"),
+        "an entry is missing",
+    ),
+    test(
+        ("unsent-register-replaced", "A later term replaces an undelivered register."),
+        (
+            "strong",
+            "replicas::entries::\
+             register_of_a_failed_home_is_set_aside_and_also_loses_at_the_backup",
+        ),
+        "no conflict is saved",
+    ),
+    test(
+        ("register-replica-ignores-term", "A target orders the registers of sites by time."),
+        (
+            "strong",
+            "replicas::entries::\
+             register_of_a_failed_home_is_set_aside_and_also_loses_at_the_backup",
+        ),
+        "the backup has the losing write",
+    ),
+    test(
+        ("recreated-entry-joins-replica", "A recreated counter merges with its former replica."),
+        (
+            "strong",
+            "replicas::entries::\
+             backup_without_deletions_keeps_a_counter_until_it_is_created_again",
+        ),
+        "old increments are counted",
+    ),
+    test(
+        ("sloppy-write-with-copies", "A bucket with copies accepts sloppy writes."),
+        ("strong", "replicas::entries::bucket_with_copies_acknowledges_no_write_of_a_minority"),
+        "a minority acknowledges a write",
+    ),
+];

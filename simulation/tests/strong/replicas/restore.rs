@@ -10,8 +10,8 @@ use crate::strong::harness::key;
 
 use super::sites::{Sites, with_buckets};
 
-fn rules(enabled: bool) -> SubscriptionRules {
-    SubscriptionRules::Replication(vec![ReplicationRule { enabled, ..<_>::default() }])
+fn rules() -> SubscriptionRules {
+    SubscriptionRules::Replication(vec![ReplicationRule { enabled: true, ..<_>::default() }])
 }
 
 async fn master_key(sites: &Sites, site: usize) -> MasterKeyRef {
@@ -24,11 +24,11 @@ async fn master_key(sites: &Sites, site: usize) -> MasterKeyRef {
 fn restored_rule_does_not_overwrite_the_backup() {
     with_buckets(40, 2, |sites| async move {
         let catalog = sites.catalog();
-        sites.subscribe(0, vec![1], rules(true)).await;
+        sites.subscribe(0, vec![1], rules()).await;
         sites.at(0).put("k", "original").await.unwrap();
         sites.sleep(3).await;
         let exported = catalog.registry().entry(&EntryKey::Bucket(sites.bucket(0).name.clone()));
-        sites.subscribe(0, Vec::new(), rules(true)).await;
+        sites.subscribe(0, Vec::new(), rules()).await;
 
         let plan =
             catalog.registry().plan_restore(vec![exported.entry.unwrap()], OnConflict::Overwrite);
@@ -51,7 +51,7 @@ fn kms_key_survives_a_backup_under_another_key() {
         for site in [1, 2] {
             sites.configure(site, |it| it.encryption = Some(default.clone())).await;
         }
-        sites.subscribe(0, vec![1], rules(true)).await;
+        sites.subscribe(0, vec![1], rules()).await;
         let (source, requested) = (sites.bucket(0), NewEncryption::Named(Some(name)));
         let encryption = Box::pin(catalog.new_encryption(&source, &object_key, &requested)).await;
         let object =
@@ -59,8 +59,9 @@ fn kms_key_survives_a_backup_under_another_key() {
         sites.at(0).put_with("k", "secret", object).await.unwrap();
         sites.sleep(3).await;
 
-        sites.subscribe(2, vec![1], rules(false)).await;
-        sites.subscribe(1, vec![2], rules(true)).await;
+        let disabled = SubscriptionRules::Replication(vec![ReplicationRule::default()]);
+        sites.subscribe(2, vec![1], disabled).await;
+        sites.subscribe(1, vec![2], rules()).await;
         let backup = sites.bucket(1);
         let id = backup.settings.subscriptions.iter().next().unwrap().id;
         Box::pin(catalog.queue_existing(&backup, &object_key, id, &[None])).await.unwrap();
