@@ -188,7 +188,10 @@ impl Registry {
             (_, Entry::Bucket(theirs)) => {
                 theirs.settings.placement = self.site_name().map(|it| Box::new(Placement::at(&it)));
                 // Sites must not mistake the bucket for a deleted one with the same creation time.
-                if stored.version.was_written() {
+                // Its terms also start again, so a backup must not compare them with the former ones.
+                let has_backup =
+                    theirs.settings.subscriptions.of(Purpose::Replication).next().is_some();
+                if stored.version.was_written() || has_backup {
                     theirs.created = self.coordinator.context().clock.wall();
                 }
             }

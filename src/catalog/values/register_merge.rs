@@ -129,7 +129,18 @@ impl RegisterRecorder {
         let received = state.stamp.order;
         let aligned = ChangeStamp { term: local.order.term, ..received };
         let wins = match local.source.filter(|_| !has_bug("register-replica-ignores-term")) {
-            Some((bucket, known)) if bucket == state.bucket_created => received > known,
+            Some((bucket, known)) if bucket == state.bucket_created => {
+                // A later write of an earlier term comes from a failed home, or from a bucket that is no
+                // longer placed at sites. It must not count as delivered unless it is stored.
+                let is_outranked = received < known && received.time > known.time;
+                if is_outranked && received.term > 0 {
+                    return Err(EntryOutcome::Deferred(
+                        "the replica was written after a failover that the source has not caught \
+                         up with; if the source was restored, delete the replica",
+                    ));
+                }
+                received > known || is_outranked
+            }
             _ => aligned > local.order || overrides,
         };
         if !wins {

@@ -276,6 +276,7 @@ fn register_of_a_failed_home_is_set_aside_and_also_loses_at_the_backup() {
         connect(&sites, 2).await;
         sites.subscribe(0, vec![2], backup_rules(ReplicationRule::default())).await;
         [(0, 1), (1, 0)].into_iter().for_each(|route| sites.set_link(route, Link::Down));
+        set_term(&sites, 0, 1).await;
         set_term(&sites, 1, 2).await;
         entry(&sites, 1).put("west").await;
         entry(&sites, 0).put("east").await;
