@@ -53,6 +53,16 @@ const fn sites((name, about): Pair, first: u64, symptom: &'static str) -> Bug {
 /// The bugs that the code tests for with `has_bug`.
 pub const NAMED: &[Bug] = &[
     test(
+        ("backfill-replicates-expiry", "A backfill deletes expired objects at a plain target."),
+        ("site_merge", "resync_keeps_an_expired_object_in_a_plain_backup"),
+        "the backup is gone",
+    ),
+    test(
+        ("caught-up-ignores-sites", "The status of a target covers only the local site."),
+        ("site_merge", "backup_has_not_caught_up_while_a_writing_site_is_silent"),
+        "a false claim to have caught up",
+    ),
+    test(
         ("expiry-ranked-by-time", "An expiry is ordered by its own time."),
         ("site_merge", "expiry_does_not_affect_a_write_that_it_has_not_seen"),
         "a new object is gone",

@@ -261,6 +261,69 @@ fn losing_write_is_saved_although_the_winner_arrives_first() {
     });
 }
 
+/// Adds the target `backup` for the bucket `replica` at `url`.
+async fn add_backup(site: &Site, url: &str) {
+    let s3 = RemoteBucket {
+        bucket: "replica".to_owned(),
+        region: REGION.to_owned(),
+        access_key_id: ACCESS_KEY.to_owned(),
+        secret_access_key: Secret(SECRET_KEY.to_owned()),
+    };
+    let target = Target { s3: Some(s3), ..Target::new("backup", url.parse().unwrap()) };
+    site.command(|node| async move { node.registry().add_target(target).await }).await.unwrap();
+}
+
+/// Replicates all objects and deletions to an unversioned bucket at `east`.
+async fn back_up(east: &Site) {
+    east.client(0).s3_ok("replica", S3Request::bucket(Method::PUT)).await.unwrap();
+    add_backup(east, "https://east-1").await;
+    let rule = "<Rule><Status>Enabled</Status><Priority>1</Priority><Filter></Filter>\
+                <DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>\
+                <Destination><Bucket>arn:aws:s3:::backup</Bucket></Destination></Rule>";
+    configure(
+        east,
+        "replication",
+        &format!("<ReplicationConfiguration>{rule}</ReplicationConfiguration>"),
+    )
+    .await;
+}
+
+#[test]
+fn resync_keeps_an_expired_object_in_a_plain_backup() {
+    with_sites(&["east"], PlacementMode::Follow, async |sites, all| {
+        configure(&all[0], "versioning", VERSIONED).await;
+        set_lifecycle(&all[0], "<Expiration><Days>1</Days></Expiration>").await;
+        back_up(&all[0]).await;
+        put(&all[0], "kept").await;
+        sites.sleep(15).await;
+
+        let services = all[0].services().unwrap();
+        Box::pin(services.replicator().unwrap().resync(BUCKET, &<_>::default())).await.unwrap();
+        sites.sleep(5).await;
+
+        assert_eq!(all[0].client(0).s3("replica", object(Method::GET)).await.unwrap().body, "kept");
+    });
+}
+
+#[test]
+fn backup_has_not_caught_up_while_a_writing_site_is_silent() {
+    with_sites(&["east", "west"], PlacementMode::Active, async |sites, all| {
+        back_up(&all[0]).await;
+        let services = all[0].services().unwrap();
+        let has_caught_up = async || {
+            sites.sleep(5).await;
+            let mut report = Box::pin(services.replicator().unwrap().status(None)).await.unwrap();
+            services.node().placements().include_other_sites(&mut report).await;
+            report.replications[0].caught_up
+        };
+        assert!(has_caught_up().await);
+
+        sites.0.internet.cut("east", "west");
+
+        assert!(!has_caught_up().await);
+    });
+}
+
 /// Replicates the keys with the prefixes `0/` to `last/` to the target `backup`.
 async fn replicate_prefixes(site: &Site, last: u32) {
     let rules: Vec<String> = (0..=last)
@@ -283,18 +346,7 @@ async fn replicate_prefixes(site: &Site, last: u32) {
 fn write_that_overlaps_with_a_new_rule_is_not_falsely_completed() {
     with_sites(&["east", "west"], PlacementMode::Active, async |sites, all| {
         // The target does not exist, so no write can be complete.
-        let s3 = RemoteBucket {
-            bucket: BUCKET.to_owned(),
-            region: REGION.to_owned(),
-            access_key_id: ACCESS_KEY.to_owned(),
-            secret_access_key: Secret(SECRET_KEY.to_owned()),
-        };
-        let target =
-            Target { s3: Some(s3), ..Target::new("backup", "https://nowhere".parse().unwrap()) };
-        all[0]
-            .command(|node| async move { node.registry().add_target(target).await })
-            .await
-            .unwrap();
+        add_backup(&all[0], "https://nowhere").await;
         for prefix in 0..3 {
             let write = async |number: u64| {
                 sites.0.time.sleep(Duration::from_millis(number * 10)).await;

@@ -40,14 +40,25 @@ fn respond<T>(result: Result<T, ReplicatorError>) -> ApiResult<T> {
     })
 }
 
+async fn report(
+    control: &dyn ClusterControl,
+    bucket: Option<&str>,
+) -> ApiResult<ReplicationReport> {
+    let mut report = respond(replicator(control)?.status(bucket).await)?;
+    if let Some(placements) = control.placements() {
+        Box::pin(placements.include_other_sites(&mut report)).await;
+    }
+    Ok(report)
+}
+
 async fn status(Call { control, .. }: Call) -> ApiResult<ReplicationReport> {
-    respond(replicator(&*control)?.status(None).await)
+    report(&*control, None).await
 }
 
 async fn bucket_status(
     Call { control, path: [name], .. }: Call<1>,
 ) -> ApiResult<ReplicationReport> {
-    respond(replicator(&*control)?.status(Some(&name)).await)
+    report(&*control, Some(&name)).await
 }
 
 async fn verify(

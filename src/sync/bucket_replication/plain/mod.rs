@@ -27,6 +27,7 @@ mod tests;
 use futures_util::FutureExt as _;
 use http::HeaderMap;
 
+use quorate_base::env::mutation::has_bug;
 use quorate_catalog::{
     Catalog, CatalogError, DeliveryError, DeliveryRequest, MasterKeyRef, ObjectReader,
     ObjectRecord, VersionId,
@@ -220,6 +221,7 @@ impl PlainDelivery<'_> {
                     None => self.send_object(reader, rule, &remote).boxed().await?,
                 }
             }
+            None if self.may_have_expired() => return Ok(()),
             None if self.rule(&Tags::default()).is_some_and(|rule| rule.delete_markers) => {
                 match Remote::read(self.client, key).await? {
                     // The response to HEAD is the same if the bucket is missing.
@@ -237,6 +239,19 @@ impl PlainDelivery<'_> {
         }
         let later = self.catalog.has_later_change(bucket, key, subscription.id, change.sequencer);
         if later.boxed().await? { Ok(()) } else { Err(PlainError::Changed) }
+    }
+
+    /// Returns whether a lifecycle rule may have hidden the version that is being delivered. Expiry is
+    /// not replicated, and a client's deletion has its own change.
+    fn may_have_expired(&self) -> bool {
+        let DeliveryRequest { bucket, key, change, .. } = self.request;
+        let mut rules = bucket.settings.lifecycle.iter().filter(|rule| rule.expiration.is_some());
+        change.summary.version.is_some()
+            && !change.summary.kind.is_deletion()
+            && rules.any(|rule| {
+                key.as_str().starts_with(rule.filter.prefix.as_deref().unwrap_or_default())
+            })
+            && !has_bug("backfill-replicates-expiry")
     }
 
     /// Applies a change of a version that is not the source's current object.
