@@ -105,11 +105,14 @@ def test_the_manual_restores_everything_and_leaves_the_backup_unchanged(
 
     follow("Setting up a backup", tmp_path)
     original, saved = snapshot(production.s3()), snapshot(backup.s3())
+    created = production.s3().list_buckets()["Buckets"][0]["CreationDate"]
     production.kill()
     follow("Restoring into a new cluster", tmp_path)
 
     assert snapshot(new.s3(key)) == original
     assert kv(new, key, "export", "photos") == entries and len(entries.splitlines()) == 3
+    # The backup compares terms only between writes of buckets with the same creation date.
+    assert new.s3(key).list_buckets()["Buckets"][0]["CreationDate"] > created
     assert state(new, "photos")["rules"] == 0
     assert backup.s3().head_object(**BUCKET, Key="held")["SSEKMSKeyId"] == "hr"
 

@@ -350,3 +350,20 @@ fn write_of_an_isolated_node_is_sent_after_a_later_delivery() {
         assert_everywhere(&sites, 2, "11").await;
     });
 }
+
+#[test]
+fn backup_follows_a_register_whose_bucket_has_lost_its_term() {
+    with_buckets_in_mode(KvMode::Strong, 10, 2, |sites| async move {
+        sites.subscribe(0, vec![1], backup_rules(ReplicationRule::default())).await;
+        set_term(&sites, 0, 5).await;
+        entry(&sites, 0).put("placed").await;
+        sites.sleep(2).await;
+        entry(&sites, 0).delete().await;
+        sites.sleep(PURGE_SECONDS).await;
+        sites.configure(0, |it| it.placement = None).await;
+        entry(&sites, 0).put("separate").await;
+        sites.sleep(2).await;
+
+        assert_everywhere(&sites, 2, "separate").await;
+    });
+}
