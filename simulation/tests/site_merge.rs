@@ -83,7 +83,14 @@ impl Sites {
 
     async fn assert_everywhere(&self, data: &str) {
         for site in &self.0.clusters {
-            assert_eq!(send(site, object(Method::GET)).await.body, data, "at {}", site.name);
+            let response = send(site, object(Method::GET)).await;
+            assert_eq!(
+                response.header("x-quorate-served-by"),
+                None,
+                "{} has not rejoined",
+                site.name
+            );
+            assert_eq!(response.body, data, "at {}", site.name);
         }
     }
 }
