@@ -118,13 +118,11 @@ impl Placements {
                     .filter(|_| placement.is_stored_at(&local))
                     .map(|it| it.backlog(&state.bucket, &local));
                 state.caught_up &= backlog.as_ref().is_some_and(|it| it.pending == 0);
+                let silence =
+                    format!("site '{site}' may have writes that this site has not received");
                 match backlog {
                     Some(backlog) => state.pending += backlog.pending,
-                    None => {
-                        state.last_error.get_or_insert_with(|| {
-                            format!("site '{site}' may have writes that this site has not received")
-                        });
-                    }
+                    None => state.last_error = state.last_error.take().or(Some(silence)),
                 }
             }
         }
