@@ -156,6 +156,23 @@ impl Incoming {
             Some(source) => received.cmp(&source.metadata),
             None => self.aligned(received, stamps.metadata).cmp(&stamps.metadata),
         };
+        // The sites will merge the lock of a failed home, which may be lost before it returns.
+        if self.common_source(stamps).is_some_and(|it| received.term < it.metadata.term)
+            && !has_bug("backup-ignores-earlier-lock")
+        {
+            let (lock, sent) = (&mut object.lock, source.lock);
+            match self.change.kind {
+                EventKind::PutRetention => {
+                    lock.retention =
+                        lock.retention.into_iter().chain(sent.retention).reduce(stronger_retention)
+                }
+                EventKind::PutLegalHold => {
+                    lock.hold = lock.hold.into_iter().chain(sent.hold).reduce(stronger_hold)
+                }
+                _ => {}
+            }
+            return Ok(Some(stamps.clone()));
+        }
         // Equal stamps can hide a change that was made while the bucket was not replicated.
         if order.is_lt() || (order.is_eq() && self.change.kind != EventKind::Existing) {
             return Ok(None);

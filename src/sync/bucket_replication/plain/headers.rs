@@ -6,13 +6,15 @@ use ring::digest::{Context, SHA256};
 use quorate_catalog::{ObjectRecord, VersionId};
 use quorate_network::client::encode_component;
 use quorate_network::client::s3::RemoteHead;
-use quorate_registry::settings::ReplicationRule;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{Purpose, ReplicationRule};
 
 const METADATA_PREFIX: &str = "x-amz-meta-";
 const ORIGIN_PREFIX: &str = "x-amz-meta-quorate-source-";
 const VERSION: &str = "x-amz-meta-quorate-source-version";
 const SEQUENCER: &str = "x-amz-meta-quorate-source-sequencer";
 const DIGEST: &str = "x-amz-meta-quorate-source-digest";
+const TERM: &str = "x-amz-meta-quorate-source-term";
 
 /// S3's limit on the user metadata of an object, in bytes.
 const METADATA_BYTES_MAX: usize = 2048;
@@ -29,6 +31,20 @@ impl<'a> Origin<'a> {
         let sequencer = u64::from_str_radix(head.header(SEQUENCER)?, 16).ok()?;
         Some(Self { version: head.header(VERSION)?, sequencer })
     }
+}
+
+/// Returns the term of `bucket` with the bucket's identity, once the bucket has changed its home.
+pub(super) fn term_of(bucket: &BucketRecord) -> Option<String> {
+    let term = bucket.settings.placement.as_ref()?.term;
+    (term > 0).then(|| format!("{}-{term}", bucket.created.0))
+}
+
+/// Returns whether another site of `bucket` stored the replica in a term that this site does not know.
+pub(super) fn has_later_term(head: &RemoteHead, bucket: &BucketRecord) -> bool {
+    let origin = format!("{}-", bucket.created.0);
+    let term = head.header(TERM).and_then(|it| it.strip_prefix(&origin)?.parse::<u64>().ok());
+    let has_sites = bucket.settings.subscriptions.of(Purpose::Site).next().is_some();
+    has_sites && bucket.settings.placement.as_ref().is_some_and(|it| Some(it.term) < term)
 }
 
 fn version_of(record: &ObjectRecord) -> String {
@@ -90,11 +106,13 @@ pub(super) fn of_object(
     record: &ObjectRecord,
     rule: &ReplicationRule,
     sequencer: u64,
+    term: Option<&str>,
 ) -> HeaderMap {
     let mut headers = stored(record);
     set(&mut headers, VERSION, &version_of(record));
     set(&mut headers, SEQUENCER, &format!("{sequencer:016X}"));
     set(&mut headers, DIGEST, &digest(record));
+    term.into_iter().for_each(|term| set(&mut headers, TERM, term));
     // Some endpoints count the prefix of each name. The user's own metadata has priority.
     let metadata = headers.iter().filter(|(name, _)| name.as_str().starts_with(METADATA_PREFIX));
     let bytes: usize = metadata.map(|(name, value)| name.as_str().len() + value.len()).sum();

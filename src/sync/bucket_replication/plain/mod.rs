@@ -62,6 +62,12 @@ pub(super) enum PlainError {
     /// One side changed during the delivery.
     #[error("the object kept changing while it was being sent")]
     Changed,
+    /// Another site has taken over and written the replica.
+    #[error(
+        "the replica was written after a failover that this site has not caught up with; if the \
+         source was restored, run 'quorate replication resync'"
+    )]
+    LaterTerm,
 }
 
 impl PlainError {
@@ -69,7 +75,7 @@ impl PlainError {
         match self {
             Self::Remote(error) => !error.is_retryable(),
             Self::Unreplicable(_) => true,
-            Self::Source(_) | Self::Changed => false,
+            Self::Source(_) | Self::Changed | Self::LaterTerm => false,
         }
     }
 }
@@ -215,7 +221,7 @@ impl PlainDelivery<'_> {
         match current {
             Some(reader) => {
                 let Some(rule) = self.rule(&reader.head.settings.tags) else { return Ok(()) };
-                let remote = Remote::read(self.client, key).await?;
+                let remote = self.read_remote().await?;
                 match remote.head().filter(|head| headers::is_replica_of(head, &reader.head)) {
                     Some(head) => return self.send_attributes(&reader.head, head, None).await,
                     None => self.send_object(reader, rule, &remote).boxed().await?,
@@ -223,7 +229,7 @@ impl PlainDelivery<'_> {
             }
             None if self.may_have_expired() => return Ok(()),
             None if self.rule(&Tags::default()).is_some_and(|rule| rule.delete_markers) => {
-                match Remote::read(self.client, key).await? {
+                match self.read_remote().await? {
                     // The response to HEAD is the same if the bucket is missing.
                     Remote::Absent => return Ok(self.client.head_bucket().await.map(drop)?),
                     _ => drop(self.client.delete_object(key, None).await?),
@@ -239,6 +245,21 @@ impl PlainDelivery<'_> {
         }
         let later = self.catalog.has_later_change(bucket, key, subscription.id, change.sequencer);
         if later.boxed().await? { Ok(()) } else { Err(PlainError::Changed) }
+    }
+
+    /// Reads the destination's current object, unless this site is too outdated to replace it. A
+    /// failed site may never return to undo such a write.
+    async fn read_remote(&self) -> Result<Remote, PlainError> {
+        let DeliveryRequest { bucket, subscription, key, .. } = self.request;
+        let remote = Remote::read(self.client, key.as_str()).await?;
+        if !remote.head().is_some_and(|it| headers::has_later_term(it, bucket))
+            || has_bug("plain-backup-ignores-terms")
+        {
+            return Ok(remote);
+        }
+        let pending = self.catalog.pending_changes(bucket, key, subscription.id).boxed().await?;
+        let is_resync = pending.iter().flatten().any(|it| it.summary.kind == EventKind::Existing);
+        if is_resync { Ok(remote) } else { Err(PlainError::LaterTerm) }
     }
 
     /// Returns whether a lifecycle rule may have hidden the version that is being delivered. Expiry is
@@ -262,7 +283,7 @@ impl PlainDelivery<'_> {
         };
         match change.summary.kind {
             EventKind::DeleteMarker => {
-                let remote = Remote::read(self.client, key).await?;
+                let remote = self.read_remote().await?;
                 if remote.head().is_some_and(is_older) {
                     self.client.delete_object(key, None).await?;
                 }
@@ -281,7 +302,7 @@ impl PlainDelivery<'_> {
             kind if kind.is_creation() => {
                 let Some(reader) = self.open(Some(version)).await? else { return Ok(()) };
                 let Some(rule) = self.rule(&reader.head.settings.tags) else { return Ok(()) };
-                let remote = Remote::read(self.client, key).await?;
+                let remote = self.read_remote().await?;
                 let is_new = match remote.head() {
                     Some(head) => is_older(head) && !headers::is_replica_of(head, &reader.head),
                     None => self.newest_hidden().boxed().await?.as_ref().is_none_or(is_older),
@@ -306,7 +327,12 @@ impl PlainDelivery<'_> {
         let DeliveryRequest { bucket, key, change, .. } = self.request;
         self.check_replicable(&reader.head)?;
         self.catalog.open_key(bucket, key, &mut reader.head.encryption, None).boxed().await?;
-        let mut headers = headers::of_object(&reader.head, rule, change.sequencer);
+        let mut headers = headers::of_object(
+            &reader.head,
+            rule,
+            change.sequencer,
+            headers::term_of(bucket).as_deref(),
+        );
         headers.extend(self.lock_headers(&reader.head).boxed().await?);
         let condition = remote.condition();
         match self.upload(&reader, &headers, &condition).boxed().await {
@@ -314,7 +340,7 @@ impl PlainDelivery<'_> {
                 if !condition.is_empty() && may_be_conditional(&error) =>
             {
                 // If nothing changed, the destination does not support the condition.
-                match Remote::read(self.client, key.as_str()).await?.condition() == condition {
+                match self.read_remote().await?.condition() == condition {
                     true => self.upload(&reader, &headers, &HeaderMap::new()).boxed().await,
                     false => Err(PlainError::Changed),
                 }

@@ -30,7 +30,7 @@ fn record(metadata: &str) -> ObjectRecord {
 
 /// Returns the response of a destination that has stored `record` and reports `etag`.
 fn replica(record: &ObjectRecord, etag: &'static str) -> RemoteHead {
-    let mut headers = of_object(record, &ReplicationRule::default(), 7);
+    let mut headers = of_object(record, &ReplicationRule::default(), 7, None);
     headers.insert("content-length", record.size.into());
     headers.insert("etag", HeaderValue::from_static(etag));
     RemoteHead::of(headers).unwrap()
