@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use futures_util::TryStreamExt;
 use futures_util::future::{join, join_all};
 use http::{Method, StatusCode};
+use quorate_base::cipher::WrappingKey;
+use quorate_base::types::Key;
 
 use quorate_network::client::HttpResponse;
 use quorate_network::client::s3::S3Request;
@@ -22,6 +25,7 @@ const VERSIONED: &str =
     "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 
 /// Sites that all store [`BUCKET`], whose home is the first one. A day lasts four seconds.
+/// A last cluster with the name `backup` is not a site.
 struct Sites(Deployment);
 
 fn with_sites(
@@ -46,6 +50,7 @@ impl Sites {
             WorldOptions { blocking_max: Duration::from_millis(4), ..WorldOptions::default() };
         let sites =
             Self(Deployment::start(Seed(1), &clusters, (&Config::default(), world)).await.unwrap());
+        let names = names.strip_suffix(&["backup"]).unwrap_or(names);
         sites.0.join(names.len()).await.unwrap();
         let home = &sites.0.clusters[0];
         send(home, S3Request::bucket(Method::PUT)).await;
@@ -283,7 +288,11 @@ async fn add_backup(site: &Site, url: &str) {
 /// Replicates all objects and deletions to an unversioned bucket at `east`.
 async fn back_up(east: &Site) {
     east.client(0).s3_ok("replica", S3Request::bucket(Method::PUT)).await.unwrap();
-    add_backup(east, "https://east-1").await;
+    replicate_all(east, "https://east-1").await;
+}
+
+async fn replicate_all(east: &Site, url: &str) {
+    add_backup(east, url).await;
     let rule = "<Rule><Status>Enabled</Status><Priority>1</Priority><Filter></Filter>\
                 <DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>\
                 <Destination><Bucket>arn:aws:s3:::backup</Bucket></Destination></Rule>";
@@ -378,5 +387,83 @@ fn write_that_overlaps_with_a_new_rule_is_not_falsely_completed() {
             statuses.dedup();
             assert_eq!(statuses, ["PENDING"], "for rule {prefix}");
         }
+    });
+}
+
+#[test]
+fn failed_home_does_not_overwrite_a_plain_backup() {
+    with_sites(&["east", "west", "backup"], PlacementMode::Follow, async |sites, all| {
+        configure(&all[0], "versioning", VERSIONED).await;
+        let backup = all[2].client(0);
+        backup.s3_ok("replica", S3Request::bucket(Method::PUT)).await.unwrap();
+        replicate_all(&all[0], "https://backup-1").await;
+        sites.sleep(3).await;
+        sites.fail_over().await;
+        for (site, data) in [(&all[1], "west"), (&all[0], "east")] {
+            put(site, data).await;
+            sites.sleep(3).await;
+        }
+        assert_eq!(backup.s3("replica", object(Method::GET)).await.unwrap().body, "west");
+        sites.heal().await;
+        sites.sleep(30).await;
+        assert_eq!(backup.s3("replica", object(Method::GET)).await.unwrap().body, "east");
+    });
+}
+
+#[test]
+fn backup_receives_the_hold_of_a_failed_home() {
+    with_sites(&["east", "west", "backup"], PlacementMode::Follow, async |sites, all| {
+        enable_locks(&all[0]).await;
+        let backup = all[2].client(0);
+        let create =
+            S3Request::bucket(Method::PUT).header("x-amz-bucket-object-lock-enabled", "true");
+        backup.s3_ok("replica", create).await.unwrap();
+        replicate_all(&all[0], "https://backup-1").await;
+        put(&all[0], "evidence").await;
+        sites.sleep(3).await;
+        sites.fail_over().await;
+        let tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
+        let hold = "<LegalHold><Status>ON</Status></LegalHold>";
+        for (site, name, xml) in [(&all[1], "tagging", tags), (&all[0], "legal-hold", hold)] {
+            send(site, object(Method::PUT).query(name, "").bytes(xml)).await;
+            sites.sleep(3).await;
+        }
+        let head = backup.s3_ok("replica", object(Method::HEAD)).await.unwrap();
+        assert_eq!(head.header("x-amz-object-lock-legal-hold").as_deref(), Some("ON"));
+    });
+}
+
+#[test]
+fn losing_write_with_a_customer_key_is_saved() {
+    let with_key = |request: S3Request| {
+        let key = "a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s=";
+        request
+            .header("x-amz-server-side-encryption-customer-algorithm", "AES256")
+            .header("x-amz-server-side-encryption-customer-key", key)
+            .header("x-amz-server-side-encryption-customer-key-md5", "mT2HRsMGJ5IX5C+0rreZ8Q==")
+    };
+    with_sites(&["east", "west"], PlacementMode::Follow, async |sites, all| {
+        sites.fail_over().await;
+        let data = "secret".repeat(20_000);
+        send(&all[0], with_key(object(Method::PUT).bytes(data.clone()))).await;
+        put(&all[1], "winner").await;
+        sites.heal().await;
+        sites.assert_everywhere("winner").await;
+        let list = all[0]
+            .command(|node| async move { node.placements().conflicts(ConflictAction::List).await });
+        let saved = list.await.unwrap().conflicts.remove(0);
+        let node = all[0].node().unwrap();
+        let (store, key) = (
+            node.registry().bucket(&saved.saved_bucket).unwrap(),
+            Key::new(saved.saved_key).unwrap(),
+        );
+        let mut reader = Box::pin(node.catalog.get_object(&store, &key, None)).await.unwrap();
+        let secret = WrappingKey::new([b'k'; 32]);
+        node.catalog
+            .open_key(&store, &key, &mut reader.head.encryption, Some(&secret))
+            .await
+            .unwrap();
+        let pieces: Vec<_> = reader.read(0..reader.head.size).try_collect().await.unwrap();
+        assert_eq!(pieces.concat(), data.as_bytes());
     });
 }

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::cipher::{Body, Encryptor, ObjectKey, Salt, WrappingKey, encrypt_body};
 use quorate_base::env::Entropy;
-use quorate_base::types::BucketId;
+use quorate_base::types::{BucketId, Key};
 use quorate_registry::KeyName;
 
 use super::encryption_error::EncryptionError;
@@ -124,6 +124,9 @@ pub struct Encryption {
     /// The bucket to which the data key is bound, if the object is the replica of an SSE-C object.
     #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
     pub(super) bound_to: Option<Box<BucketId>>,
+    /// The object key to which the data key is bound, if an SSE-C write was set aside under another key.
+    #[serde(rename = "o", default, skip_serializing_if = "Option::is_none")]
+    pub(super) bound_key: Option<Box<Key>>,
     /// The SSE-KMS attributes, if the writer set any.
     #[serde(rename = "a", default, skip_serializing_if = "Option::is_none")]
     pub(super) kms: Option<Box<BoundAttributes>>,
@@ -260,6 +263,7 @@ impl Encryption {
             salts: vec![Salt::new([7; 16])],
             sizes: Vec::new(),
             bound_to: None,
+            bound_key: None,
             kms: None,
             data_key: None,
         }

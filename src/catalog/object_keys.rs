@@ -68,6 +68,7 @@ impl Catalog {
             salts: Vec::new(),
             sizes: Vec::new(),
             bound_to: None,
+            bound_key: None,
             kms: None,
             data_key: Some(data_key),
         })
@@ -93,6 +94,7 @@ impl Catalog {
             salts: Vec::new(),
             sizes: Vec::new(),
             bound_to: None,
+            bound_key: None,
             kms: None,
             data_key: None,
         })
@@ -199,6 +201,7 @@ impl Catalog {
                 self.kms().decrypt_intermediate_key(name, encrypted).await?
             }
         };
+        let key = encryption.bound_key.as_deref().unwrap_or(key);
         let subject = match &encryption.bound_to {
             Some(original) => [&original.as_bytes()[..], key.as_bytes()].concat(),
             None => associated_data(bucket, key),

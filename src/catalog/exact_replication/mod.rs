@@ -32,6 +32,7 @@ mod merge;
 mod metadata;
 mod outgoing;
 mod receiver;
+mod set_aside;
 mod staging;
 mod unversioned;
 mod versioned;

@@ -41,7 +41,7 @@ pub enum ConflictKind {
     Put,
     /// A deletion.
     Delete,
-    /// An object whose data could not be saved, because it uses SSE-C or was already replaced.
+    /// An object whose data could not be saved, because it was already replaced.
     Unsaved,
 }
 
@@ -115,6 +115,10 @@ fn parse_saved_key(saved: &str) -> Option<(&str, u64, ConflictKind, &str)> {
     let kinds = [ConflictKind::Put, ConflictKind::Delete, ConflictKind::Unsaved];
     let kind = kinds.into_iter().find(|kind| write.rsplit('-').next() == Some(kind.name()))?;
     Some((bucket, write.split('-').next()?.parse().ok()?, kind, key))
+}
+
+fn needs_customer_key(reader: &ObjectReader) -> bool {
+    reader.head.encryption.as_ref().is_some_and(|it| it.kept_by == MasterKeyRef::Client)
 }
 
 /// A write that is about to be set aside.
@@ -217,7 +221,10 @@ impl Placements {
                 return Ok(());
             }
         }
-        let data = reader.map(|reader| SavedData {
+        if reader.as_ref().is_some_and(needs_customer_key) && !has_bug("ciphertext-not-saved") {
+            return Box::pin(self.set_ciphertext_aside(request)).await;
+        }
+        let data = reader.filter(|it| !needs_customer_key(it)).map(|reader| SavedData {
             bytes: reader.read(0..reader.head.size),
             length: reader.head.size,
             is_encrypted: reader.head.encryption.is_some(),
@@ -231,6 +238,41 @@ impl Placements {
         .await
     }
 
+    /// Saves an SSE-C write, which stays encrypted with its customer-provided key.
+    async fn set_ciphertext_aside(
+        &self,
+        request: DeliveryRequest<'_>,
+    ) -> Result<(), PlacementError> {
+        let (bucket, key, change) = (&request.bucket.name, request.key.as_str(), request.change);
+        let saved =
+            saved_key(bucket.as_str(), (change.time.0, change.sequencer), ConflictKind::Put, key);
+        let (store, saved) = self.saved_location(saved).await?;
+        let replica =
+            Box::pin(self.catalog.read_replica(request)).await?.ok_or(CatalogError::NoSuchKey)?;
+        let length = replica.change.data_length();
+        let mut body = SavedBody { bytes: replica.read(0..length), length, md5: Md5::default() };
+        let stored = Box::pin(self.catalog.save_ciphertext(
+            (&store, saved),
+            replica.change.clone(),
+            &mut body,
+        ));
+        stored.await.map_err(|error| PlacementError::unavailable(error.to_string()))?;
+        log::warn!(%bucket, key, "conflicting write was set aside");
+        Ok(())
+    }
+
+    /// Returns the conflict bucket, which is created if necessary, and `saved` as a key.
+    async fn saved_location(
+        &self,
+        saved: String,
+    ) -> Result<(Arc<BucketRecord>, Key), PlacementError> {
+        let store = match self.conflict_bucket() {
+            Some(store) => store,
+            None => self.create_conflict_bucket().await?,
+        };
+        Ok((store, Key::new(saved).map_err(|error| PlacementError::Refused(error.to_string()))?))
+    }
+
     /// Stores a write in this site's conflict bucket. Saving a write twice stores the same object.
     pub(super) async fn save_conflict(
         &self,
@@ -238,13 +280,9 @@ impl Placements {
         key: &Key,
         LostWrite { time, id, kind, data }: LostWrite,
     ) -> Result<(), PlacementError> {
-        let store = match self.conflict_bucket() {
-            Some(store) => store,
-            None => self.create_conflict_bucket().await?,
-        };
-
-        let saved = Key::new(saved_key(bucket.name.as_str(), (time, id), kind, key.as_str()));
-        let saved = saved.map_err(|error| PlacementError::Refused(error.to_string()))?;
+        let (store, saved) = self
+            .saved_location(saved_key(bucket.name.as_str(), (time, id), kind, key.as_str()))
+            .await?;
         let bytes = futures_util::stream::empty().boxed();
         let mut body = SavedBody { bytes, length: 0, md5: Md5::default() };
         let mut object = NewObject::default();
@@ -264,7 +302,7 @@ impl Placements {
         Ok(())
     }
 
-    /// Opens the object that a change wrote, if it still exists and can be decrypted.
+    /// Opens the object that a change wrote, if it still exists.
     async fn open_write(
         &self,
         request: DeliveryRequest<'_>,
@@ -281,14 +319,15 @@ impl Placements {
             ) => return Ok(None),
             Err(error) => return Err(error),
         };
-        let encryption = reader.head.encryption.as_ref();
-        let needs_customer_key = encryption.is_some_and(|it| it.kept_by == MasterKeyRef::Client);
+
         // A change that a backfill queued has no ETag, and stands for the current state.
         let etag = &change.summary.etag;
-        if needs_customer_key || !(etag.is_empty() || reader.head.etag == *etag) {
+        if !(etag.is_empty() || reader.head.etag == *etag) {
             return Ok(None);
         }
-        self.catalog.open_key(bucket, key, &mut reader.head.encryption, None).await?;
+        if !needs_customer_key(&reader) {
+            self.catalog.open_key(bucket, key, &mut reader.head.encryption, None).await?;
+        }
         Ok(Some(reader))
     }
 

@@ -1,0 +1,60 @@
+//! The copy of a conflicting SSE-C write. The cluster cannot decrypt such an object, so it stores the
+//! ciphertext as a replica under another name.
+
+use quorate_base::types::Key;
+use quorate_cluster::membership::facts::SITE_MERGE_REVISION;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::EventKind;
+
+use super::admission::{ReplicaRights, ReplicaSender};
+use super::change::{ReplicaChange, ReplicaError, SourceEncryption, SourceState};
+use super::data::ReplicaData;
+use crate::rows::VersionName;
+use crate::service::Catalog;
+use crate::{BodySource, ObjectLock};
+
+impl Catalog {
+    /// Stores the SSE-C object of `change` as `key` in the bucket `store`, without its locks.
+    ///
+    /// # Errors
+    /// Returns an error if the object does not use SSE-C, if a member runs an older release, or if
+    /// too few replicas respond.
+    #[doc(hidden)]
+    pub async fn save_ciphertext(
+        &self,
+        (store, key): (&BucketRecord, Key),
+        mut change: ReplicaChange,
+        ciphertext: &mut dyn BodySource,
+    ) -> Result<(), ReplicaError> {
+        if !matches!(self.coordinator.member_below(SITE_MERGE_REVISION), Ok(None)) {
+            return Err(ReplicaError::Unready(
+                "cannot save an SSE-C write while a node runs an older release; upgrade it",
+            ));
+        }
+        let SourceState::Object(object) = &mut change.state else {
+            return Err(ReplicaError::Invalid("it was deleted"));
+        };
+        let SourceEncryption::Customer(encryption) = &mut object.encryption else {
+            return Err(ReplicaError::Invalid("it does not use SSE-C"));
+        };
+        encryption.bound_key.get_or_insert_with(|| Box::new(change.key.clone()));
+        object.lock = ObjectLock::default();
+        let rights =
+            ReplicaRights { key: Some(key.clone()), may_tag: true, ..ReplicaRights::default() };
+        let change = ReplicaChange {
+            key,
+            is_versioned: store.is_versioned(),
+            kind: EventKind::Put,
+            name: VersionName::FIRST,
+            is_null: true,
+            origin: None,
+            null_term: None,
+            ..change
+        };
+        let (sender, now) = (ReplicaSender::Bucket(rights), self.coordinator.context().now());
+        let receiver = self.replica_receiver(store, &sender)?;
+        Box::pin(receiver.apply_change(change, now, ReplicaData::Attached(ciphertext)))
+            .await
+            .map(drop)
+    }
+}
