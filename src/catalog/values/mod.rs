@@ -5,6 +5,7 @@ mod data_types;
 mod encryption;
 mod expiry;
 mod handle;
+mod hinted_writes;
 mod incoming;
 mod inventory;
 mod kv;

@@ -4,7 +4,8 @@
 //! 1. A key whose opaque values have all expired is reported as absent only after its tombstone has
 //!    reached the write quorum, so a node with a slower clock cannot bring the key back.
 //! 2. An expired counter or set is removed only after a read of all its replicas, because any of
-//!    them can hold an acknowledged renewal (I13). Until then it is only hidden.
+//!    them can hold an acknowledged renewal (I13). So can a fallback node, until it has delivered
+//!    its hints. Meanwhile, the value is only hidden.
 //! 3. The same holds between sites. The home removes the value only after every other site has
 //!    accepted a later delivery, which shows that no other home can have renewed it.
 
@@ -116,11 +117,16 @@ impl KvStore<'_> {
         if may_be_renewed_elsewhere(name.0, row, now) || !self.are_all_replicas_up(name) {
             return false;
         }
-        let (clock, read) =
-            (&*self.coordinator.context().clock, self.read_sibling_row(name, Level::All));
+        let clock = &*self.coordinator.context().clock;
+        let read = async {
+            if !has_bug("expiry-ignores-hints") && !self.are_hints_delivered(name).await {
+                return None;
+            }
+            self.read_sibling_row(name, Level::All).await.ok()
+        };
         let read =
             timeout_at(clock, deadline_in(clock, CONFIRMATION_TIMEOUT), Box::pin(read)).await;
-        let Some(Ok((Some(complete), ServiceLevel { degraded: false, .. }))) = read else {
+        let Some((Some(complete), ServiceLevel { degraded: false, .. })) = read.flatten() else {
             return false;
         };
         *row = complete;
