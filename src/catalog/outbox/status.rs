@@ -140,25 +140,28 @@ impl Catalog {
             && segments_of(&layout, bucket).iter().all(|segment| is_drained(segment.partition)))
     }
 
-    /// Works like [`Catalog::is_drained`] for writes at a sloppy level, which any one member can hold.
-    ///
-    /// # Errors
-    /// Returns an error if the cluster has no layout yet.
+    /// Returns the number of members that do not respond, or `None` if any other member has a
+    /// pending change. A write at a sloppy level can be pending on any member.
     #[doc(hidden)]
-    pub async fn is_drained_on_every_member(
+    pub async fn silent_members_if_drained(
         &self,
         bucket: &BucketRecord,
         subscription: SubscriptionId,
-    ) -> Result<bool, CatalogError> {
+    ) -> Option<usize> {
         let (layout, lane) =
-            (self.coordinator.layout()?, LaneId { bucket: bucket.id, subscription });
-        let mut replies = self.query_members(CatalogRequest::PendingKeys { lane, max: 1 }).await?;
-        replies.retain(
-            |(_, it)| matches!(it, Some(CatalogReply::PendingKeys { keys }) if keys.is_empty()),
-        );
-        let is_drained =
-            |node| layout.course().is_out(node) || replies.iter().any(|it| it.0 == node);
-        Ok(layout.members().iter().all(|member| is_drained(member.node)))
+            (self.coordinator.layout().ok()?, LaneId { bucket: bucket.id, subscription });
+        let replies =
+            self.query_members(CatalogRequest::PendingKeys { lane, max: 1 }).await.ok()?;
+        let mut silent: BTreeSet<NodeId> = layout.members().iter().map(|it| it.node).collect();
+        silent.retain(|node| !layout.course().is_out(*node));
+        for (node, reply) in replies {
+            let Some(CatalogReply::PendingKeys { keys }) = reply else { continue };
+            if !keys.is_empty() {
+                return None;
+            }
+            silent.remove(&node);
+        }
+        Some(silent.len())
     }
 
     /// Waits briefly until a bucket that is about to be deleted has delivered its changes.

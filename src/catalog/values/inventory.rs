@@ -9,7 +9,7 @@ use crate::row_keys::register_row;
 use quorate_base::codec::{encode_message, murmur128};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
-use quorate_cluster::tables::{CLOCK_DRIFT_MAX, NewRow};
+use quorate_cluster::tables::{CLOCK_DRIFT_MAX, Level, NewRow};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{
     ChangeSource, Purpose, ReplicationRule, Subscription, SubscriptionId,
@@ -58,7 +58,17 @@ impl KvStore<'_> {
         key: &Key,
         id: SubscriptionId,
     ) -> Result<(), CatalogError> {
-        let EntrySnapshot { record, begun } = Box::pin(self.read_snapshot((bucket, key))).await?;
+        self.queue_at((bucket, key), id, Level::Strict).await
+    }
+
+    async fn queue_at(
+        self,
+        (bucket, key): KeyInBucket<'_>,
+        id: SubscriptionId,
+        sibling_level: Level,
+    ) -> Result<(), CatalogError> {
+        let EntrySnapshot { record, begun } =
+            Box::pin(self.read_snapshot_at((bucket, key), sibling_level)).await?;
         match record {
             KeyRecord::Siblings(mut row) if !row.marks.is_pending(id, row.state_digest()) => {
                 row.marks.queue(id, row.state_digest(), begun);
@@ -93,13 +103,16 @@ impl KvStore<'_> {
         bucket: &BucketRecord,
         subscription: &Subscription,
         (prefix, from): (&str, Bytes),
+        sibling_level: Level,
     ) -> Result<(u64, Option<Bytes>), CatalogError> {
-        let (mut records, next) = self.scan_records(bucket, prefix, from).await?;
+        let (mut records, next) = self.scan_records(bucket, prefix, from, sibling_level).await?;
         records.retain(|(key, _)| selects_entry(subscription, key));
         for batch in records.chunks(CONCURRENT_KEYS) {
             let writes: Vec<_> = batch
                 .iter()
-                .map(|(key, _)| self.queue_entry(bucket, key, subscription.id).boxed())
+                .map(|(key, _)| {
+                    self.queue_at((bucket, key), subscription.id, sibling_level).boxed()
+                })
                 .collect();
             try_join_all(writes).await?;
         }
@@ -123,7 +136,8 @@ impl KvStore<'_> {
         for rule in subscription.replication_rules() {
             let mut from = (rule.enabled && rule.tags.is_empty()).then(Bytes::new);
             while let Some(start) = from {
-                let (records, next) = self.scan_records(bucket, &rule.prefix, start).await?;
+                let (records, next) =
+                    self.scan_records(bucket, &rule.prefix, start, Level::Strict).await?;
                 if !records.is_empty() {
                     return Ok(true);
                 }
@@ -144,7 +158,7 @@ impl KvStore<'_> {
             Some(after.map_or_else(Bytes::new, |key| [key.as_bytes(), &[0]].concat().into()));
         let mut digests = Vec::new();
         while let Some(start) = from.take_if(|_| digests.is_empty()) {
-            let (records, next) = self.scan_records(bucket, prefix, start).await?;
+            let (records, next) = self.scan_records(bucket, prefix, start, Level::Strict).await?;
             for (key, record) in records {
                 let digest = digest_of(&key, &record, rules, self.now())?;
                 digests.push((key, digest));

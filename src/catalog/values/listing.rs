@@ -257,7 +257,7 @@ impl KvStore<'_> {
         }
         let mut from = Some(Bytes::new());
         while let Some(start) = from {
-            let (records, next) = self.scan_records(bucket, "", start).await?;
+            let (records, next) = self.scan_records(bucket, "", start, Level::Strict).await?;
             for (key, record) in records {
                 if let KeyRecord::Siblings(row) = &record
                     && record.live(self.now()).is_empty()
@@ -277,9 +277,10 @@ impl KvStore<'_> {
         bucket: &BucketRecord,
         prefix: &str,
         from: Bytes,
+        sibling_level: Level,
     ) -> Result<(Vec<(Key, KeyRecord)>, Option<Bytes>), CatalogError> {
         let (table, level) = match bucket.settings.kv {
-            KvMode::Siblings => (TableId::Kv, Level::Strict),
+            KvMode::Siblings => (TableId::Kv, sibling_level),
             KvMode::Strong => (TableId::Registers, Level::Strong),
         };
         let prefix = Bytes::copy_from_slice(prefix.as_bytes());

@@ -257,10 +257,18 @@ impl KvStore<'_> {
         self,
         name: KeyInBucket<'_>,
     ) -> Result<EntrySnapshot, CatalogError> {
+        self.read_snapshot_at(name, Level::Strict).await
+    }
+
+    pub(super) async fn read_snapshot_at(
+        self,
+        name: KeyInBucket<'_>,
+        sibling_level: Level,
+    ) -> Result<EntrySnapshot, CatalogError> {
         let begun = self.start();
         let record = match name.0.settings.kv {
             KvMode::Siblings => {
-                self.read_sibling_row(name, Level::Strict).await?.0.map(KeyRecord::Siblings)
+                self.read_sibling_row(name, sibling_level).await?.0.map(KeyRecord::Siblings)
             }
             KvMode::Strong => {
                 let replication = ReplicationParams { n: name.0.n.into(), level: Level::Strong };

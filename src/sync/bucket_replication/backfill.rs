@@ -187,18 +187,8 @@ impl Backfill {
                 needed.extend(
                     needs_backfill(subscription).then(|| document_name(&bucket, subscription)),
                 );
-                // Entries come first, because the end of the objects completes the backfill.
-                let advanced =
-                    match !entries.is_finished() && self.catalog.kv().supports_replication() {
-                        _ if self.is_congested(subscription) => continue,
-                        true => Box::pin(entries.advance()).await.map_err(BackfillError::from),
-                        false if needs_backfill(subscription) => {
-                            Box::pin(self.advance(&bucket, subscription)).await
-                        }
-                        false => continue,
-                    };
-                match advanced {
-                    Ok(()) => has_advanced = true,
+                match Box::pin(self.advance_next_part(&bucket, subscription)).await {
+                    Ok(is_advanced) => has_advanced |= is_advanced,
                     Err(error) => result = Err(format!("bucket {}: {error}", bucket.name)),
                 }
             }
@@ -213,6 +203,27 @@ impl Backfill {
         // The scans use at most half of the time, which leaves capacity for clients.
         let busy = clock.monotonic().since(started).min(CHECKPOINT_INTERVAL);
         NextStep::after(if has_advanced { busy } else { IDLE_INTERVAL }).with_error_of(&result)
+    }
+
+    /// Advances the first unfinished part of a backfill. Returns whether any work was done.
+    async fn advance_next_part(
+        &mut self,
+        bucket: &BucketRecord,
+        subscription: &Subscription,
+    ) -> Result<bool, BackfillError> {
+        if self.is_congested(subscription) {
+            return Ok(false);
+        }
+        let entries = EntryCoverage { catalog: &self.catalog, bucket, subscription };
+        // Entries come first, because the end of the objects completes the backfill.
+        if !entries.is_finished() && self.catalog.kv().supports_replication() {
+            Box::pin(entries.advance()).await?;
+        } else if needs_backfill(subscription) {
+            Box::pin(self.advance(bucket, subscription)).await?;
+        } else {
+            return Ok(entries.needs_confirmation() && Box::pin(entries.confirm()).await?);
+        }
+        Ok(true)
     }
 
     /// Returns whether this node is the first member that appears to be up.

@@ -6,6 +6,9 @@
 //! # Invariants
 //! 1. The dispatcher discards an entry only after the document says that entries were left out.
 //! 2. Only the start of a new backfill clears that statement.
+//! 3. No deletion is discarded once the target may store entries, because no backfill repeats it.
+//! 4. A page of keys with siblings is *confirmed* if it was read from all replicas while no hint
+//!    existed. Other pages can lack a write at a sloppy level, so they are scanned again.
 
 use std::time::Duration;
 
@@ -16,7 +19,8 @@ use quorate_base::codec::Crc32c;
 use quorate_base::env::deadline_in;
 use quorate_base::env::mutation::has_bug;
 use quorate_catalog::{Catalog, CatalogError, ENTRY_COVERAGE_PREFIX};
-use quorate_registry::settings::Subscription;
+use quorate_cluster::tables::Level;
+use quorate_registry::settings::{KvMode, Subscription};
 use quorate_registry::{BucketRecord, RegistryError};
 
 use super::backfill::common_prefix;
@@ -34,7 +38,16 @@ struct Document {
     prefixes: Option<u32>,
     /// The start of the next page, or `None` if every entry has been queued.
     next: Option<Vec<u8>>,
+    /// The start of the first page that was queued but is not confirmed.
+    #[serde(default)]
+    unconfirmed: Option<Vec<u8>>,
+    /// Whether the fence was repeated for the nodes that were down at the start.
+    #[serde(default)]
+    is_fenced_again: bool,
     left_out: Option<EntryObstacle>,
+    /// Whether the target may store entries. A new backfill keeps this field.
+    #[serde(default)]
+    has_sent: bool,
 }
 
 /// The access to the document of one subscription.
@@ -74,6 +87,23 @@ impl EntryCoverage<'_> {
             || has_bug("entries-not-backfilled")
     }
 
+    /// Returns whether some pages must be scanned again.
+    pub(super) fn needs_confirmation(self) -> bool {
+        self.current().is_some_and(|it| it.unconfirmed.is_some() && it.left_out.is_none())
+            && !has_bug("backfill-trusts-majority")
+    }
+
+    /// Returns whether the target may store entries.
+    pub(super) fn has_sent(self) -> bool {
+        let stored = self.catalog.registry().document::<Document>(&self.document_name());
+        stored.ok().is_none_or(|stored| stored.is_some_and(|it| it.has_sent))
+    }
+
+    /// Records that the target may store entries.
+    pub(super) async fn start_sending(self) -> Result<(), RegistryError> {
+        self.edit(|document| document.has_sent = true).await
+    }
+
     /// Returns the reason for which an entry was discarded since the last backfill started.
     pub(super) fn left_out(self) -> Option<EntryObstacle> {
         self.current()?.left_out
@@ -90,41 +120,86 @@ impl EntryCoverage<'_> {
 
     /// Queues existing entries for about a second.
     pub(super) async fn advance(self) -> Result<(), CatalogError> {
-        let Self { catalog, bucket, subscription } = self;
-        let mut own = match self.current() {
+        let start = match self.current() {
             Some(document) => document,
             None => self.restart().await?,
         };
-        let (clock, start) = (&*catalog.coordinator().context().clock, own.next.clone());
+        let (clock, mut own) = (&*self.catalog.coordinator().context().clock, start.clone());
         let deadline = deadline_in(clock, STEP_TIME);
         while let Some(from) = own.next.take_if(|_| clock.monotonic() < deadline) {
-            let range = (common_prefix(subscription), Bytes::from(from));
-            let (count, next) =
-                Box::pin(catalog.kv().queue_entries(bucket, subscription, range)).await?;
-            BACKFILL_QUEUED.inc_by(count);
-            own.next = next.map(Vec::from);
+            if self.bucket.settings.kv == KvMode::Siblings && own.unconfirmed.is_none() {
+                if self.catalog.kv().are_all_hints_delivered().await
+                    && let Ok(next) = self.queue_page(&from, Level::All).await
+                {
+                    own.next = next;
+                    continue;
+                }
+                own.unconfirmed = Some(from.clone());
+            }
+            own.next = self.queue_page(&from, Level::Strict).await?;
         }
+        Ok(self.save_progress(&start, &own).await?)
+    }
+
+    /// Scans unconfirmed pages for about a second. Returns false if that must wait for a node.
+    pub(super) async fn confirm(self) -> Result<bool, CatalogError> {
+        let Some(start) = self.current() else { return Ok(false) };
+        if !self.catalog.kv().are_all_hints_delivered().await {
+            return Ok(false);
+        }
+        let (clock, mut own) = (&*self.catalog.coordinator().context().clock, start.clone());
+        if own.is_fenced_again {
+            let deadline = deadline_in(clock, STEP_TIME);
+            while let Some(from) = own.unconfirmed.take_if(|_| clock.monotonic() < deadline) {
+                own.unconfirmed = self.queue_page(&from, Level::All).await?;
+            }
+        } else {
+            self.fence().await?;
+            own.is_fenced_again = true;
+        }
+        self.save_progress(&start, &own).await?;
+        Ok(true)
+    }
+
+    /// Queues one page, and returns the start of the next one.
+    async fn queue_page(self, from: &[u8], level: Level) -> Result<Option<Vec<u8>>, CatalogError> {
+        let Self { catalog, bucket, subscription } = self;
+        let range = (common_prefix(subscription), Bytes::copy_from_slice(from));
+        let (count, next) =
+            Box::pin(catalog.kv().queue_entries(bucket, subscription, range, level)).await?;
+        BACKFILL_QUEUED.inc_by(count);
+        Ok(next.map(Vec::from))
+    }
+
+    /// Stores the positions of `own`, unless the backfill has moved or restarted since `start`.
+    async fn save_progress(self, start: &Document, own: &Document) -> Result<(), RegistryError> {
         let save = self.edit(|it| {
-            if (it.requested_unix_ms, it.prefixes, &it.next)
-                == (own.requested_unix_ms, own.prefixes, &start)
+            if (it.requested_unix_ms, it.prefixes, &it.next, &it.unconfirmed)
+                == (start.requested_unix_ms, start.prefixes, &start.next, &start.unconfirmed)
             {
-                it.next.clone_from(&own.next);
+                *it = Document { left_out: it.left_out, has_sent: it.has_sent, ..own.clone() };
             }
         });
-        Ok(save.await?)
+        save.await
+    }
+
+    /// Ensures that every write is either found by a later scan or queued by its writer.
+    async fn fence(self) -> Result<(), RegistryError> {
+        Box::pin(self.catalog.registry().change_settings_fenced(self.bucket, |_| Ok(())))
+            .await
+            .map(drop)
     }
 
     async fn restart(self) -> Result<Document, RegistryError> {
-        // After the fence, every write is either found by the scan or queued by its writer.
-        Box::pin(self.catalog.registry().change_settings_fenced(self.bucket, |_| Ok(()))).await?;
+        self.fence().await?;
         let requested_unix_ms = self.subscription.covers_since.0;
         let new = Document {
             requested_unix_ms,
             prefixes: self.prefixes(),
             next: Some(Vec::new()),
-            left_out: None,
+            ..Document::default()
         };
-        self.edit(|document| document.clone_from(&new)).await?;
+        self.edit(|it| *it = Document { has_sent: it.has_sent, ..new.clone() }).await?;
         Ok(new)
     }
 

@@ -12,6 +12,7 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
 use quorate_base::env::Monotonic;
+use quorate_base::env::mutation::has_bug;
 use quorate_catalog::{
     Catalog, Delivery, DeliveryError, DeliveryRequest, EntryDelivery, ObjectRecord,
     ReplicationStatus,
@@ -20,10 +21,12 @@ use quorate_network::client::outbound::Connector;
 use quorate_network::client::s3::S3Client;
 use quorate_network::client::{Credentials, Endpoint};
 use quorate_registry::settings::{Acl, GroupGrants, Permission, ReplicationRule, Subscription};
-use quorate_registry::{BucketRecord, Target};
+use quorate_registry::{BucketRecord, RegistryError, Target};
 
 use super::entry_coverage::EntryCoverage;
-use super::exact::{EntryObstacle, ExactError, ExactPeer, SentEntry, send_change, send_entry};
+use super::exact::{
+    EntryObstacle, ExactError, ExactPeer, SentEntry, probe_entries, send_change, send_entry,
+};
 use super::plain::{OpenUploads, PlainDelivery, PlainError, existing};
 use super::reports::ReplicationMode;
 use super::verification::Verifications;
@@ -149,6 +152,32 @@ impl Replicator {
     }
 }
 
+/// Sends an entry. Before the first one that the target can accept, records that it may store entries.
+async fn send_covered(
+    coverage: EntryCoverage<'_>,
+    peer: &ExactPeer,
+    request: &EntryDelivery<'_>,
+) -> Result<SentEntry, ExactError> {
+    let EntryCoverage { catalog, bucket, .. } = coverage;
+    let failure = |error: RegistryError| {
+        ExactError::Retry(format!("cannot record that entries are sent: {error}"))
+    };
+    if !coverage.has_sent()
+        && let Ok(obstacle) = probe_entries(catalog, peer, bucket).boxed().await
+    {
+        if let Some(obstacle) = obstacle {
+            return Ok(SentEntry::LeftOut(obstacle));
+        }
+        coverage.start_sending().await.map_err(failure)?;
+    }
+    let sent = send_entry(catalog, peer, request).boxed().await?;
+    // The probe fails for an access key that may write but not compare.
+    if !coverage.has_sent() && !matches!(sent, SentEntry::LeftOut(_)) {
+        coverage.start_sending().await.map_err(failure)?;
+    }
+    Ok(sent)
+}
+
 /// Returns whether other accounts can own objects that the bucket owner cannot read. Without an
 /// ownership setting, the bucket owner can grant itself access to every object.
 fn has_foreign_objects(bucket: &BucketRecord) -> bool {
@@ -173,20 +202,18 @@ impl Delivery for Replicator {
         let (catalog, bucket, subscription) = (&self.catalog, request.bucket, request.subscription);
         let (destination, mode) =
             self.connect(bucket, subscription).await.map_err(DeliveryError::Retry)?;
+        let coverage = EntryCoverage { catalog, bucket, subscription };
         let sent = match mode {
             ReplicationMode::Exact => {
-                send_entry(catalog, &destination.peer, request).boxed().await?
+                send_covered(coverage, &destination.peer, request).boxed().await?
             }
             ReplicationMode::Plain => SentEntry::LeftOut(EntryObstacle::PlainTarget),
         };
         let SentEntry::LeftOut(obstacle) = sent else { return Ok(()) };
-        let coverage = EntryCoverage { catalog, bucket, subscription };
+
         // The target may have the entry, and no resync would repeat its deletion.
-        if obstacle == EntryObstacle::Denied
-            && request.is_deleted()
-            && coverage.left_out().is_none()
-        {
-            return Err(DeliveryError::Retry(obstacle.to_string()));
+        if request.is_deleted() && coverage.has_sent() && !has_bug("entry-deletion-left-out") {
+            return Err(DeliveryError::Retry(obstacle.to_report()));
         }
         let recorded = coverage.leave_out(obstacle).await;
         recorded.map_err(|error| {

@@ -6,6 +6,8 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 
+use quorate_base::consensus::majority;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_catalog::{BacklogReport, CatalogError, SubscriptionBacklog};
 use quorate_registry::settings::{KvMode, Purpose, Subscription};
@@ -87,8 +89,12 @@ impl Replicator {
         let entries = EntryCoverage { catalog: &self.catalog, bucket, subscription };
         let has_entries =
             self.catalog.kv().has_entries_for(bucket, subscription).boxed().await.ok();
-        let has_sent_entries = has_entries == Some(false)
-            || (has_entries.is_some() && has_sent_entries(entries).await);
+        let has_sent_entries = match has_entries {
+            None => false,
+            Some(false) if has_bug("caught-up-trusts-empty-scan") => true,
+            Some(false) if !entries.has_sent() => has_no_first_entry(entries).boxed().await,
+            Some(_) => has_sent_entries(entries).boxed().await,
+        };
         // The census is up to a second old, so only the outbox index can confirm an empty backlog.
         let is_drained = self.catalog.is_drained(bucket, subscription.id).boxed().await;
         let is_drained = is_drained.unwrap_or(false);
@@ -161,14 +167,31 @@ impl Replicator {
 /// Returns whether all entries have been queued, and none waits outside the majorities.
 async fn has_sent_entries(entries: EntryCoverage<'_>) -> bool {
     let EntryCoverage { catalog, bucket, subscription } = entries;
-    let uses_majorities = bucket.settings.kv == KvMode::Strong || bucket.settings.has_site_copies();
-    entries.is_finished()
-        && (uses_majorities
-            || catalog
-                .is_drained_on_every_member(bucket, subscription.id)
-                .boxed()
-                .await
-                .unwrap_or(false))
+    if !entries.is_finished() || entries.needs_confirmation() {
+        return false;
+    }
+    // Hints come first, because one could move to a replica that has already responded.
+    !accepts_sloppy_entries(bucket)
+        || (catalog.kv().are_all_hints_delivered().await
+            && catalog.silent_members_if_drained(bucket, subscription.id).await == Some(0))
+}
+
+/// Returns whether no first entry waits outside the majorities. A bucket that has only ever stored
+/// objects must catch up after the loss of a node, so less than a write quorum may be silent.
+async fn has_no_first_entry(entries: EntryCoverage<'_>) -> bool {
+    let EntryCoverage { catalog, bucket, subscription } = entries;
+    if !accepts_sloppy_entries(bucket) || !catalog.kv().supports_replication() {
+        return true;
+    }
+    match catalog.silent_members_if_drained(bucket, subscription.id).await {
+        None => false,
+        Some(0) => entries.is_finished() && !entries.needs_confirmation(),
+        Some(silent) => silent < majority(bucket.n.into()),
+    }
+}
+
+fn accepts_sloppy_entries(bucket: &BucketRecord) -> bool {
+    bucket.settings.kv == KvMode::Siblings && !bucket.settings.has_site_copies()
 }
 
 /// Returns the message for a target that does not have the bucket's entries.

@@ -23,7 +23,7 @@ use quorate_catalog::{
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Subscription, SubscriptionRules};
 
-use super::entries::EntryObstacle;
+use super::entries::{EntryObstacle, probe_entries};
 use super::messages::{Reply, Request};
 use super::peer::{ExactError, ExactPeer};
 
@@ -140,7 +140,7 @@ pub(crate) async fn compare_available(
     };
     comparer.compare_into(&mut tally).await?;
     let comparer = Comparer { subject: Subject::Entries, ..comparer };
-    let mut obstacle = comparer.entry_obstacle().await?;
+    let mut obstacle = probe_entries(catalog, peer, bucket).await?;
     match obstacle {
         None if has_bug("entries-not-compared") => {}
         None => comparer.compare_into(&mut tally).await?,
@@ -198,14 +198,6 @@ impl Comparer<'_> {
         tally.last_key = None;
         let leaves = local.differing(&remote);
         if leaves.is_empty() { Ok(()) } else { Box::pin(self.join(leaves, tally)).await }
-    }
-
-    async fn entry_obstacle(&self) -> Result<Option<EntryObstacle>, ExactError> {
-        if let Some(obstacle) = self.peer.entry_obstacle(self.catalog, self.bucket).await? {
-            return Ok(Some(obstacle));
-        }
-        let reply = self.peer.call(self.catalog, &self.inspection(Vec::new()), None).await?;
-        Ok(matches!(reply, Reply::EntriesDenied).then_some(EntryObstacle::Denied))
     }
 
     fn inspection(&self, versions: Vec<VersionCoordinate>) -> Request {

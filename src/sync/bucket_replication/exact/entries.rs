@@ -3,7 +3,10 @@
 use futures_util::{StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 
-use quorate_catalog::{Catalog, EntryDelivery, LostEntry, OutgoingEntry, ReplicaOutcome};
+use quorate_catalog::{
+    Catalog, DigestScope, EntryDelivery, LostEntry, OutgoingEntry, ReplicaOutcome,
+};
+use quorate_registry::BucketRecord;
 
 use super::messages::{Reply, Request};
 use super::peer::{ExactError, ExactPeer};
@@ -43,6 +46,21 @@ pub enum SentEntry {
     Lost(LostEntry),
     /// The peer cannot receive entries.
     LeftOut(EntryObstacle),
+}
+
+/// Returns the reason that a peer cannot receive entries, without sending one.
+pub(crate) async fn probe_entries(
+    catalog: &Catalog,
+    peer: &ExactPeer,
+    bucket: &BucketRecord,
+) -> Result<Option<EntryObstacle>, ExactError> {
+    if let Some(obstacle) = peer.entry_obstacle(catalog, bucket).await? {
+        return Ok(Some(obstacle));
+    }
+    let scope = DigestScope { prefix: String::new(), rules: None };
+    let request = Request::InspectEntries { scope, entries: Vec::new() };
+    let reply = peer.call(catalog, &request, None).await?;
+    Ok(matches!(reply, Reply::EntriesDenied).then_some(EntryObstacle::Denied))
 }
 
 /// Sends the current state of an entry.
