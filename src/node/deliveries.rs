@@ -37,10 +37,8 @@ impl Delivery for Deliveries {
     }
 
     async fn deliver_entry(&self, request: &EntryDelivery<'_>) -> Result<(), DeliveryError> {
-        if self.placements.withholds_entry(request).await? {
-            return Ok(());
-        }
-        self.of(request.subscription.purpose())?.deliver_entry(request).await
+        let Some(request) = self.placements.screen_entry(*request).await? else { return Ok(()) };
+        self.of(request.subscription.purpose())?.deliver_entry(&request).await
     }
 
     fn backlog_limit(&self, target: &str) -> Option<BacklogLimit> {

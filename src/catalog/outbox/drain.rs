@@ -109,7 +109,14 @@ impl KeyDrain {
         self.observed = outbox.sequencer;
         let Some(oldest) = outbox.pending(id).next().map(|entry| entry.time) else { return Ok(()) };
         if let Some(subscription) = bucket.settings.subscriptions.get(id) {
-            let request = EntryDelivery { bucket, subscription, key, store, snapshot: &snapshot };
+            let request = EntryDelivery {
+                bucket,
+                subscription,
+                key,
+                stale_until: None,
+                store,
+                snapshot: &snapshot,
+            };
             let result = self.delivery.deliver_entry(&request).await;
             let (target, purpose) = (subscription.target.as_str(), subscription.purpose().name());
             let label = if result.is_ok() { "delivered" } else { "retry" };

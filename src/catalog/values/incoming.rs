@@ -3,13 +3,15 @@
 //! The write starts at the sender's ticket, so the replicas reject a state that was delayed beyond
 //! the purge of a later deletion.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::delivery_marks::Mark;
 use crate::error::CatalogError;
 use crate::quota_ledger::QuotaReservation;
 use crate::row_keys::register_row;
-use quorate_base::causality::{CausalContext, HybridTime, Siblings};
+use quorate_base::causality::{CausalContext, HybridTime, Siblings, VersionVector};
 use quorate_base::codec::{decode_message, encode_format};
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
@@ -114,6 +116,22 @@ fn admit_entry(
         return Err(EntryOutcome::Deferred(reason));
     }
     Ok(state)
+}
+
+/// Removes the values from a backup that this site has no record of. They also leave the version
+/// vector, because they may still be on their way from a third site.
+fn without_unknown_restored(mut state: SiblingState, known: &VersionVector) -> SiblingState {
+    state.restored.retain(|dot| !known.contains(*dot));
+    if state.restored.is_empty() || has_bug("restored-siblings-resent") {
+        return state;
+    }
+    state.siblings.retain(|it| !state.restored.contains(&it.dot));
+    let mut counters: BTreeMap<_, u64> = state.seen.iter().collect();
+    for dot in &state.restored {
+        counters.entry(dot.actor).and_modify(|it| *it = dot.counter.saturating_sub(1).min(*it));
+    }
+    state.seen = counters.into_iter().filter(|it| it.1 > 0).collect::<Vec<_>>().into();
+    state
 }
 
 impl KvStore<'_> {
@@ -247,7 +265,8 @@ impl KvStore<'_> {
             (row.state_digest(), self.coordinator.layout()?, row.version.clone());
         let now = self.start().max(HybridTime(version.stamp.time.0.saturating_add(1)));
         version.stamp.time = now;
-        let SiblingState { mut seen, mut siblings, is_deferred } = state;
+        let SiblingState { mut seen, mut siblings, is_deferred, .. } =
+            without_unknown_restored(state, &version.seen);
         let is_new =
             |it: &KvSibling| !version.seen.contains(it.dot) && !row.deferred.contains(it.dot);
         if is_deferred {

@@ -1,5 +1,7 @@
 //! The state of an entry that another cluster receives, and the acknowledgement of its delivery.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -9,7 +11,7 @@ use crate::error::CatalogError;
 use crate::row_keys::register_row;
 use crate::rows::{Entry, Outbox};
 use crate::service::{ReplicationParams, read_row};
-use quorate_base::causality::{HybridTime, VersionVector};
+use quorate_base::causality::{Dot, HybridTime, VersionVector};
 use quorate_base::codec::encode_message;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
@@ -46,6 +48,9 @@ pub(super) struct SiblingState {
     /// Whether the state is a deletion that the rule does not replicate. It takes effect only when the
     /// key is created again, so that a counter does not continue its old sum.
     pub(super) is_deferred: bool,
+    /// The values that come from a backup. The receiver may have deleted and purged them since.
+    #[serde(default)]
+    pub(super) restored: BTreeSet<Dot>,
 }
 
 /// The state of an entry. Its values travel as plaintext, because ciphertext is bound to a bucket.
@@ -120,6 +125,7 @@ impl EntrySnapshot {
 }
 
 /// One entry to deliver to one subscription.
+#[derive(Clone, Copy)]
 pub struct EntryDelivery<'a> {
     /// The current record of the bucket.
     pub bucket: &'a BucketRecord,
@@ -127,36 +133,54 @@ pub struct EntryDelivery<'a> {
     pub subscription: &'a Subscription,
     /// The key of the entry.
     pub key: &'a Key,
+    /// The time up to which the local values come from an outdated backup, if they do.
+    pub stale_until: Option<UnixMillis>,
     pub(crate) store: KvStore<'a>,
     /// The latest read, which is the state that a successful delivery acknowledges.
     pub(crate) snapshot: &'a Mutex<EntrySnapshot>,
 }
 
 impl EntryDelivery<'_> {
-    /// Returns whether the entry has a value, and no value was written after `time`.
+    /// Returns whether the entry has a value that was written up to `time`.
     #[must_use]
-    pub fn is_value_from_before(&self, time: UnixMillis) -> bool {
+    pub fn has_value_from_before(&self, time: UnixMillis) -> bool {
         self.snapshot
             .lock()
             .record
-            .summary(UnixMillis(0))
-            .is_some_and(|it| it.stamp.time.millis() <= time.0)
+            .live(UnixMillis(0))
+            .iter()
+            .any(|it| it.stamp.time.millis() <= time.0)
     }
 
-    /// Returns the current values if the entry was already pending at `time`.
+    /// Returns whether the entry has a sibling, even a tombstone, that was written after `time`.
+    #[must_use]
+    pub fn has_sibling_from_after(&self, time: UnixMillis) -> bool {
+        let snapshot = self.snapshot.lock();
+        let KeyRecord::Siblings(row) = &snapshot.record else { return false };
+        row.siblings.iter().any(|it| it.stamp.time.millis() > time.0)
+    }
+
+    /// Returns the values from up to `time` if the entry was already pending then.
     ///
     /// # Errors
     /// Returns an error if a value cannot be decrypted.
     pub fn values_pending_at(&self, time: UnixMillis) -> Result<Vec<LostEntry>, CatalogError> {
-        let (snapshot, now) = (self.snapshot.lock(), self.store.now());
+        let (snapshot, mut now) = (self.snapshot.lock(), self.store.now());
         if snapshot.pending_changes().pending(self.subscription.id).all(|it| it.time > time) {
             return Ok(Vec::new());
         }
         let served = ServiceLevel { level: Level::Strict, degraded: false };
-        let state =
-            self.store.state_of((self.bucket, self.key), &snapshot.record, (now, served))?;
+        let mut record = snapshot.record.clone();
+        if let KeyRecord::Siblings(row) = &mut record {
+            // A later update may have renewed the old parts of a counter or a set.
+            let old = row.live(now).filter(|it| it.stamp.time.millis() <= time.0);
+            let old: BTreeSet<Dot> = old.map(|it| it.dot).collect();
+            row.siblings.retain(|it| old.contains(&it.dot));
+            now = UnixMillis(0);
+        }
+        let state = self.store.state_of((self.bucket, self.key), &record, (now, served))?;
         state.undecryptable.map_or(Ok(()), Err)?;
-        let live = snapshot.record.live(now);
+        let live = record.live(now);
         let saved = state.items.into_iter().zip(0..).map(|(item, index)| LostEntry {
             write: (item.read.stamp.time.millis(), index),
             headers: headers_of(live.iter().find(|it| it.dot == item.read.dot).map(|it| it.value)),
@@ -194,7 +218,12 @@ impl EntryDelivery<'_> {
             KeyRecord::Siblings(row) => {
                 let (seen, siblings) = (row.version.seen.clone(), row.siblings.clone());
                 let is_deferred = withholds_deletions && row.values().next().is_none();
-                Some(EntryState::Siblings(SiblingState { seen, siblings, is_deferred }))
+                let is_restored = |it: &&KvSibling| {
+                    it.value.is_some()
+                        && self.stale_until.is_some_and(|until| it.stamp.time.millis() <= until.0)
+                };
+                let restored = siblings.iter().filter(is_restored).map(|it| it.dot).collect();
+                Some(EntryState::Siblings(SiblingState { seen, siblings, is_deferred, restored }))
             }
         };
         let Some(mut state) = state.filter(|_| selects_entry(self.subscription, self.key)) else {

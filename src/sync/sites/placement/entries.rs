@@ -25,26 +25,31 @@ impl Placements {
     }
 
     /// Works like [`Placements::withholds`] for an entry. A value from the backup may have been deleted
-    /// since, or may never have been delivered, so it is set aside instead of sent.
+    /// since, or may never have been delivered, so it is set aside instead of sent. Returns the
+    /// delivery to make, if any.
     ///
     /// # Errors
     /// Returns [`DeliveryError::Retry`] while that cannot be decided.
     #[doc(hidden)]
-    pub async fn withholds_entry(
+    pub async fn screen_entry<'a>(
         &self,
-        request: &EntryDelivery<'_>,
-    ) -> Result<bool, DeliveryError> {
-        let until = Box::pin(self.stale_for(request.bucket, request.subscription)).await?;
-        let Some(until) = until.filter(|until| request.is_value_from_before(*until)) else {
-            return Ok(false);
+        mut request: EntryDelivery<'a>,
+    ) -> Result<Option<EntryDelivery<'a>>, DeliveryError> {
+        request.stale_until =
+            Box::pin(self.stale_for(request.bucket, request.subscription)).await?;
+        let Some(until) = request.stale_until.filter(|it| request.has_value_from_before(*it))
+        else {
+            return Ok(Some(request));
         };
-        if request.subscription.purpose() == Purpose::Site {
-            let values = request.values_pending_at(until);
-            for lost in values.map_err(|error| DeliveryError::Retry(error.to_string()))? {
-                self.set_entry_aside(request, lost).await?;
-            }
+        // A replication target receives the merged entry from another site.
+        if request.subscription.purpose() != Purpose::Site {
+            return Ok(None);
         }
-        Ok(true)
+        let values = request.values_pending_at(until);
+        for lost in values.map_err(|error| DeliveryError::Retry(error.to_string()))? {
+            self.set_entry_aside(&request, lost).await?;
+        }
+        Ok(request.has_sibling_from_after(until).then_some(request))
     }
 
     async fn set_entry_aside(
