@@ -352,4 +352,37 @@ pub const NAMED: &[Bug] = &[
         ("strong", "replicas::entries::bucket_with_copies_acknowledges_no_write_of_a_minority"),
         "a minority acknowledges a write",
     ),
+    test(
+        ("expiry-ignores-hints", "An expired set is removed without the fallback nodes."),
+        ("site_entries", "expiry_waits_for_a_renewal_on_a_fallback_node"),
+        "a member is lost",
+    ),
+    test(
+        ("caught-up-trusts-empty-scan", "A bucket without visible entries has none to send."),
+        ("site_entries", "backup_has_not_caught_up_while_a_node_with_the_only_entry_is_down"),
+        "a false claim to have caught up",
+    ),
+    test(
+        ("backfill-trusts-majority", "A backfill is not repeated for a node that was down."),
+        ("site_entries", "backfill_copies_the_entry_of_a_node_that_was_down"),
+        "an entry is missing",
+    ),
+    test(
+        ("entry-deletion-left-out", "The deletion of a replicated entry is left out."),
+        ("site_entries", "deletion_waits_for_a_target_that_has_stopped_receiving_entries"),
+        "a false claim to have caught up",
+    ),
+    test(
+        ("restored-siblings-resent", "A new write carries restored siblings to other sites."),
+        ("site_entries", "write_at_a_restored_site_revives_no_deleted_member"),
+        "a deleted member returns",
+    ),
+    test(
+        ("restore-reuses-dots", "The actor epochs of every boot start at zero."),
+        (
+            "site_entries",
+            "write_at_a_restored_site_joins_the_writes_from_before_and_after_the_backup",
+        ),
+        "a member is lost",
+    ),
 ];

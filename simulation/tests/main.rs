@@ -21,6 +21,7 @@ mod network;
 mod packing;
 mod reencoding;
 mod repair;
+mod site_entries;
 mod site_merge;
 mod store_compaction;
 mod store_conformance;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::membership::PeerClocks;
 use quorate_base::causality::{Actor, ActorEpochs, HybridClock, HybridTime, Stamp};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
 use quorate_base::env::{Clock, Entropy, Tasks, UnixMillis, log};
 use quorate_base::types::NodeId;
 use quorate_network::net::FrameMetadata;
@@ -61,7 +61,7 @@ impl NodeContext {
     ) -> Arc<Self> {
         let (clock, entropy, tasks) = environment;
         // A restore from a cold copy repeats a boot counter whose dots other clusters remember.
-        let first_epoch = clock.wall().0 << 12;
+        let first_epoch = if has_bug("restore-reuses-dots") { 0 } else { clock.wall().0 << 12 };
         Arc::new(Self {
             node,
             boot,
