@@ -385,4 +385,19 @@ pub const NAMED: &[Bug] = &[
         ),
         "a member is lost",
     ),
+    test(
+        ("plain-backup-ignores-terms", "A failed home sends its losing write to a plain target."),
+        ("site_merge", "failed_home_does_not_overwrite_a_plain_backup"),
+        "the backup is overwritten",
+    ),
+    test(
+        ("backup-ignores-earlier-lock", "A target ignores a lock from an earlier term."),
+        ("site_merge", "backup_receives_the_hold_of_a_failed_home"),
+        "the backup lacks a hold",
+    ),
+    test(
+        ("ciphertext-not-saved", "A losing write with a customer key is not saved."),
+        ("site_merge", "losing_write_with_a_customer_key_is_saved"),
+        "a write is lost",
+    ),
 ];
