@@ -175,6 +175,7 @@ fn without_nonce(text: &str) -> Option<serde_json::Value> {
     if let Some(account) = value.get_mut("account").and_then(serde_json::Value::as_object_mut) {
         account.remove("revision");
         account.remove("sessions_from");
+        account.remove("revoked_people");
     }
     Some(value)
 }

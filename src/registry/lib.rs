@@ -28,6 +28,7 @@ mod export;
 mod fencing;
 mod freshness;
 pub mod identities;
+pub mod ldap_names;
 mod levels;
 mod lock_rule;
 mod losses;

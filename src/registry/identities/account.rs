@@ -15,6 +15,7 @@ use quorate_base::env::UnixMillis;
 
 use super::builtin;
 use super::error::IamError;
+use super::revocation::RevokedPeople;
 
 /// The tags of an entity or a session, by key.
 pub type TagMap = BTreeMap<String, String>;
@@ -35,6 +36,9 @@ pub struct Account {
     pub(super) providers: BTreeMap<String, OidcProvider>,
     /// The access keys by ID. The account's credential is not among them.
     pub(super) keys: BTreeMap<String, Arc<AccessKey>>,
+    /// The people to whom `sessions_from` is limited, if they were revoked by name.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) revoked_people: Option<RevokedPeople>,
 }
 
 /// The kind of an [`Identity`].
@@ -99,6 +103,9 @@ pub struct Identity {
     /// The account revision before which the tokens of this identity are revoked.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) sessions_from: u64,
+    /// The lowercase names that a user had before. A `Deny` for one of them still applies.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) former_names: BTreeSet<String>,
 }
 
 /// The settings that only a role has.
@@ -304,6 +311,7 @@ impl Account {
             policies: BTreeMap::new(),
             providers: BTreeMap::new(),
             keys: BTreeMap::new(),
+            revoked_people: None,
         }
     }
 

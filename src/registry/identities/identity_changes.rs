@@ -14,6 +14,9 @@ use super::limits::{
 };
 use super::names::{check_description, check_name, check_path, check_tags};
 
+/// Maximum number of names that a user had before.
+const FORMER_NAMES_MAX: usize = 50;
+
 /// The properties of one kind of identity.
 struct KindRules {
     id_prefix: &'static str,
@@ -102,6 +105,7 @@ impl AccountEdit<'_> {
             groups: <_>::default(),
             role: None,
             sessions_from: 0,
+            former_names: <_>::default(),
         }
     }
 
@@ -168,6 +172,12 @@ impl AccountEdit<'_> {
         self.table_mut(kind).remove(&old);
         identity.name = new_name.map_or(identity.name, str::to_owned);
         identity.path = new_path.map_or(identity.path, str::to_owned);
+        if kind == IdentityKind::User {
+            identity.former_names.insert(old.clone());
+            identity.former_names.remove(&identity.name.to_ascii_lowercase());
+            let earlier = identity.former_names.len().saturating_sub(1);
+            IamError::check_room(earlier, FORMER_NAMES_MAX, "former names of a user")?;
+        }
         let new = self.insert(identity)?.name.to_ascii_lowercase();
         self.redirect_references(kind, &old, Some(&new));
         Ok(())

@@ -29,6 +29,8 @@ mod policies;
 mod principal;
 mod providers;
 mod resolve;
+mod revocation;
+mod session_values;
 mod sessions;
 mod storage;
 
@@ -42,6 +44,7 @@ pub use context::CallContext;
 pub use edit::AccountEdit;
 pub use error::{IamError, PrincipalError};
 pub use principal::{Principal, PrincipalKind};
+pub use session_values::{ALL_ABSENT_KEYS, UNKNOWN_KEYS};
 pub use sessions::{SessionCredentials, SessionRequest, SessionSubject};
 
 pub(super) use index::IdentityIndex;

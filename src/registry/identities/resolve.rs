@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::cache::RegistryCache;
 use crate::records::{Credential, OwnerId};
 use crate::service::Registry;
+use crate::settings::policy::IdentityPolicy;
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_network::signature::{AuthCode, AuthError, KeyLookup};
@@ -17,7 +18,8 @@ use super::sessions::{EarlierSession, ParentKey, Session, StoredSubject, fingerp
 /// Checks a token that was issued at the account revision `issued`. The token is revoked if that
 /// revision is below any of `floors`.
 fn check_revision(account: &Account, issued: u64, floors: &[u64]) -> Result<(), PrincipalError> {
-    let is_revoked = floors.iter().chain([&account.sessions_from]).any(|floor| issued < *floor);
+    let is_revoked =
+        issued < account.all_sessions_from() || floors.iter().any(|floor| issued < *floor);
     match () {
         () if issued > account.revision => Err(PrincipalError::Behind),
         () if is_revoked && !is_planted(Mutation::IgnoreRevocation) => {
@@ -37,6 +39,19 @@ fn valid_role<'a>(
     let role = account.roles.get(name).filter(|role| role.id == id && !role.is_disabled);
     let role = role.ok_or(PrincipalError::InvalidToken)?;
     check_revision(account, issued, &[role.sessions_from]).map(|()| role)
+}
+
+/// Returns the policies of a session without a role, or `None` if one has been deleted. The others
+/// must not apply alone, because the deleted policy may have restricted them.
+fn external_policies(
+    account: &Account,
+    names: &[String],
+    ids: &[String],
+) -> Option<Vec<IdentityPolicy>> {
+    let named = names.iter().map(|name| account.policy_by_name(name).ok());
+    let named = named.collect::<Option<Vec<_>>>()?;
+    let is_complete = ids.iter().all(|id| named.iter().any(|policy| policy.id == *id));
+    is_complete.then(|| named.iter().map(|policy| policy.document()).collect())
 }
 
 impl RegistryCache {
@@ -127,12 +142,19 @@ impl RegistryCache {
             return Err(PrincipalError::ExpiredToken);
         }
         let (root, account) = self.account(&session.account).ok_or(PrincipalError::InvalidToken)?;
-        check_revision(&account, session.revision, &[])?;
+        check_revision(&account, session.revision, &[account.person_sessions_from(&session)])?;
         for EarlierSession(owner, revision, subject) in &session.chain {
             let (_, account) = self.account(owner).ok_or(PrincipalError::InvalidToken)?;
-            check_revision(&account, *revision, &[])?;
-            if let StoredSubject::Role { name, id } = subject {
-                valid_role(&account, (name, id), *revision)?;
+            check_revision(&account, *revision, &[account.person_sessions_from(&session)])?;
+            match subject {
+                StoredSubject::Role { name, id } => {
+                    valid_role(&account, (name, id), *revision)?;
+                }
+                StoredSubject::External { policies, ids } => {
+                    external_policies(&account, policies, ids)
+                        .ok_or(PrincipalError::InvalidToken)?;
+                }
+                StoredSubject::Parent => {}
             }
         }
         let parent = session.parent.as_ref().map(|parent| self.parent_principal(parent, now));
@@ -151,9 +173,12 @@ impl RegistryCache {
                 let role = valid_role(&account, (name, id), session.revision)?;
                 (Subject::Role(Arc::clone(role)), account.effective_policies(role))
             }
-            StoredSubject::External { policies } => {
-                let named = policies.iter().filter_map(|name| account.policy_by_name(name).ok());
-                (Subject::External, named.map(|policy| policy.document()).collect())
+            StoredSubject::External { policies, ids } => {
+                let deny_all = || vec![IdentityPolicy::from_valid(String::new())];
+                (
+                    Subject::External,
+                    external_policies(&account, policies, ids).unwrap_or_else(deny_all),
+                )
             }
         };
         let (revision, session) = (account.revision, Some(session));

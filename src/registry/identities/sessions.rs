@@ -53,7 +53,8 @@ pub enum SessionSubject<'a> {
     External {
         /// The account in which the person acts.
         account: &'a Account,
-        /// The names of the person's managed policies. They are looked up for every request.
+        /// The names of the person's managed policies. They are looked up for every request, and
+        /// the session loses all rights when one of them is deleted.
         policies: &'a [String],
     },
 }
@@ -123,6 +124,9 @@ pub(super) struct Session {
     /// The values of named condition keys.
     #[serde(rename = "v")]
     pub(super) values: BTreeMap<String, Vec<String>>,
+    /// The name of the external person from whose session this one was assumed.
+    #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
+    pub(super) external_name: Option<String>,
 }
 
 impl Format for Session {
@@ -135,12 +139,13 @@ pub(super) enum StoredSubject {
     /// The holder of the parent key.
     Parent,
     /// The role with this name and ID. A role that was created again has another ID.
-    Role {
-        name: String,
-        id: String,
-    },
+    Role { name: String, id: String },
     External {
         policies: Vec<String>,
+        /// The unique IDs of those policies that the account had created. Another policy with the same
+        /// name does not replace one of them.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        ids: Vec<String>,
     },
 }
 
@@ -233,7 +238,9 @@ impl SessionRequest<'_> {
                 (account.owner(), account.revision, StoredSubject::Role { name, id }, caller)
             }
             SessionSubject::External { account, policies } => {
-                let subject = StoredSubject::External { policies: policies.to_vec() };
+                let named = policies.iter().filter_map(|name| account.policy_by_name(name).ok());
+                let ids = named.filter(|it| !it.is_builtin).map(|it| it.id.clone()).collect();
+                let subject = StoredSubject::External { policies: policies.to_vec(), ids };
                 (account.owner(), account.revision, subject, None)
             }
         };
@@ -246,8 +253,13 @@ impl SessionRequest<'_> {
         );
         let tags = self.tags.into_iter().filter(|_| !matches!(subject, StoredSubject::Parent));
         let tags = tags.map(|(key, value)| (format!("aws:principaltag/{key}"), vec![value]));
-        let values = self.claims.into_iter().chain(tags);
+        let inherited = earlier.map(|session| session.inherited_values()).unwrap_or_default();
+        let values = self.claims.into_iter().chain(tags).chain(inherited);
         let values = values.map(|(key, values)| (key.to_ascii_lowercase(), values)).collect();
+        let external_name = earlier.and_then(|session| match session.subject {
+            StoredSubject::External { .. } => Some(session.name.clone()),
+            _ => session.external_name.clone(),
+        });
         // A session that outlived its caller could renew itself for ever.
         let expires = UnixMillis(now.0.saturating_add(u64::from(self.seconds) * 1000));
         let expires = caller.and_then(Principal::expires).map_or(expires, |end| end.min(expires));
@@ -264,6 +276,7 @@ impl SessionRequest<'_> {
             expires,
             boundaries,
             values,
+            external_name,
         })
     }
 }
@@ -320,7 +333,8 @@ impl Registry {
         }
         let context = self.coordinator.context();
         let now = context.clock.wall();
-        let session = request.into_session(now, &*context.entropy)?;
+        let mut session = request.into_session(now, &*context.entropy)?;
+        session.omit_oversized_values()?;
         let token = match self.cache.sites().session_cipher() {
             Some(shared) => session.seal(&shared, SecretRole::Current, &*context.entropy)?,
             None => session.seal(self.cache.secrets(), self.active_secret(), &*context.entropy)?,

@@ -1,0 +1,118 @@
+//! Revocation of the sessions of one person whom an identity provider has authenticated.
+//!
+//! Such a revocation is stored as a revocation of all sessions of the account, together with a record
+//! that narrows it to the person. A site of an earlier release ignores that record or drops it. It
+//! then ends too many sessions, but never accepts a revoked one.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::error::RegistryError;
+use crate::ldap_names::normalize_dn;
+use crate::records::OwnerId;
+use crate::service::Registry;
+use quorate_base::env::UnixMillis;
+use quorate_cluster::membership::facts::SITE_MERGE_REVISION;
+use quorate_cluster::tables::Outcome;
+
+use super::account::Account;
+use super::edit::AccountEdit;
+use super::error::IamError;
+use super::limits::SESSION_SECONDS_MAX;
+use super::session_values::PERSON_KEYS;
+use super::sessions::{Session, StoredSubject};
+
+/// Maximum length of a person's name, in bytes.
+const NAME_BYTES_MAX: usize = 1_024;
+
+/// The record that narrows an account's latest revocations to some people.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct RevokedPeople {
+    /// The value of `Account::sessions_from` that this record narrows. Any later revocation of all
+    /// sessions makes the record obsolete.
+    narrows: u64,
+    /// The revision before which the tokens of all other callers are revoked.
+    others_from: u64,
+    /// The revision and the time of each revocation, by normalized name.
+    people: BTreeMap<String, (u64, UnixMillis)>,
+}
+
+impl Account {
+    fn current_revocations(&self) -> Option<&RevokedPeople> {
+        self.revoked_people.as_ref().filter(|it| it.narrows == self.sessions_from)
+    }
+
+    /// Returns the revision before which all tokens of the account are revoked.
+    pub(super) fn all_sessions_from(&self) -> u64 {
+        self.current_revocations().map_or(self.sessions_from, |it| it.others_from)
+    }
+
+    /// Returns the revision before which the tokens of the session's person are revoked.
+    pub(super) fn person_sessions_from(&self, session: &Session) -> u64 {
+        let Some(revoked) = self.current_revocations() else { return 0 };
+        let names = session.person_names();
+        names.filter_map(|name| Some(revoked.people.get(&normalize_dn(name))?.0)).max().unwrap_or(0)
+    }
+}
+
+impl Session {
+    /// Returns the names by which an operator may know the person who signed in.
+    fn person_names(&self) -> impl Iterator<Item = &String> {
+        // A role session of an earlier release has its claims only under the name of the issuer.
+        let is_name = |key: &str| {
+            let mut claims = PERSON_KEYS.iter().filter_map(|it| it.strip_prefix("jwt"));
+            PERSON_KEYS.contains(&key) || claims.any(|claim| key.ends_with(claim))
+        };
+        let values = self.values.iter().filter(move |(key, _)| is_name(key));
+        let own = matches!(self.subject, StoredSubject::External { .. }).then_some(&self.name);
+        values.flat_map(|(_, names)| names).chain(own).chain(&self.external_name)
+    }
+}
+
+impl AccountEdit<'_> {
+    fn revoke_person(&mut self, name: &str) {
+        let mut others_from = self.all_sessions_from();
+        let mut people = self.current_revocations().map(|it| it.people.clone()).unwrap_or_default();
+        let oldest = self.now.0.saturating_sub(u64::from(SESSION_SECONDS_MAX) * 1_000);
+        // All sessions from before an old revocation have expired. Extending that revocation to all
+        // callers frees its entry, and is safe even if this node's clock is wrong.
+        for (revision, _) in people.values().filter(|(_, time)| time.0 < oldest) {
+            others_from = others_from.max(*revision);
+        }
+        people.retain(|_, (revision, _)| *revision > others_from);
+        let narrows = self.account.revision;
+        people.insert(normalize_dn(name), (narrows, self.now));
+        self.revoke_all_sessions();
+        self.account.revoked_people = Some(RevokedPeople { narrows, others_from, people });
+    }
+}
+
+impl Registry {
+    /// Revokes the sessions that a person has obtained in an account through an identity provider,
+    /// and the sessions that were derived from them.
+    ///
+    /// # Errors
+    /// Returns [`IamError::ValidationError`] for an invalid name, and otherwise the errors of
+    /// [`Registry::change_account`].
+    #[doc(hidden)]
+    pub async fn revoke_person(&self, owner: &OwnerId, name: &str) -> Result<(), IamError> {
+        if name.trim().is_empty() || name.len() > NAME_BYTES_MAX {
+            let reason = format!("The name of a person must have 1 to {NAME_BYTES_MAX} bytes.");
+            return Err(IamError::ValidationError(reason));
+        }
+        let older = self.coordinator.member_below(SITE_MERGE_REVISION);
+        if let Some(older) = older.map_err(RegistryError::from)? {
+            let reason = format!(
+                "node {older} runs a release that cannot revoke the sessions of one person; \
+                 upgrade it first, or revoke all sessions of the account"
+            );
+            return Err(RegistryError::Unavailable { outcome: Outcome::None, reason }.into());
+        }
+        let revoked = self.change_account(owner, |edit| {
+            edit.revoke_person(name);
+            Ok(())
+        });
+        Box::pin(revoked).await
+    }
+}
