@@ -39,8 +39,9 @@ use super::iam_import::{IamImportReport, IamImportRequest};
 use super::identity::{
     AccessKeyCreated, AccessKeyInfo, AccountInfo, CreateAccessKeyRequest, CreateGroupRequest,
     CreatePolicyRequest, CreateProviderRequest, CreateRoleRequest, CreateUserRequest, DeleteQuery,
-    GroupInfo, PolicyInfo, ProviderInfo, RoleInfo, SetAccessKeyRequest, SetGroupRequest,
-    SetPolicyRequest, SetProviderRequest, SetRoleRequest, SetUserRequest, UserInfo,
+    GroupInfo, PolicyInfo, ProviderInfo, RevokeSessionsRequest, RoleInfo, SessionsRevoked,
+    SetAccessKeyRequest, SetGroupRequest, SetPolicyRequest, SetProviderRequest, SetRoleRequest,
+    SetUserRequest, UserInfo,
 };
 use super::imports::{CancelImportRequest, StartImportReport, StartImportRequest};
 use super::layout::CommitRequest;
@@ -326,6 +327,9 @@ endpoints! {
     "identities" {
         /// List all accounts.
         LIST_ACCOUNTS: GET "/v1/accounts", () => OK Vec<AccountInfo>;
+        /// Revoke the temporary credentials of a person or of a whole account.
+        REVOKE_SESSIONS: POST "/v1/accounts/{account}/revoke-sessions",
+            Body<RevokeSessionsRequest> => OK SessionsRevoked;
         /// List the users of an account.
         LIST_USERS: GET "/v1/accounts/{account}/users", () => OK Vec<UserInfo>;
         /// Create a user.

@@ -67,9 +67,9 @@ pub use identity::{
     AccessKeyCreated, AccessKeyInfo, AccessKeyStatus, AccountInfo, CreateAccessKeyRequest,
     CreateGroupRequest, CreatePolicyRequest, CreateProviderRequest, CreateRoleRequest,
     CreateUserRequest, DEFAULT_ACCOUNT, DeleteQuery, GroupInfo, InlinePolicy, PoliciesInfo,
-    PolicyChanges, PolicyInfo, PolicyVersionInfo, ProviderInfo, RoleInfo, SetAccessKeyRequest,
-    SetGroupRequest, SetPolicyRequest, SetProviderRequest, SetRoleRequest, SetUserRequest,
-    UserInfo,
+    PolicyChanges, PolicyInfo, PolicyVersionInfo, ProviderInfo, RevokeSessionsRequest, RoleInfo,
+    SessionsRevoked, SetAccessKeyRequest, SetGroupRequest, SetPolicyRequest, SetProviderRequest,
+    SetRoleRequest, SetUserRequest, UserInfo,
 };
 pub use imports::{CancelImportRequest, StartImportReport, StartImportRequest};
 pub use layout::{CommitRequest, LayoutChange};

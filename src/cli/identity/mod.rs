@@ -1,5 +1,5 @@
-//! The commands `quorate user`, `group`, `policy` and `role`, which manage the identities of one
-//! account through the admin API.
+//! The commands `quorate user`, `group`, `policy`, `role` and `session`, which manage the identities
+//! of one account through the admin API.
 
 mod access_key;
 mod bindings;
@@ -8,6 +8,7 @@ mod group;
 mod policy;
 mod provider;
 mod role;
+mod session;
 mod user;
 
 use clap::{Args, Subcommand};
@@ -30,6 +31,8 @@ pub(super) enum IdentityCommand {
     Policy(InAccount<policy::PolicyCommand>),
     /// Manage roles and the OpenID Connect providers that they trust
     Role(InAccount<role::RoleCommand>),
+    /// Revoke temporary credentials, including those from LDAP and OpenID Connect
+    Session(InAccount<session::SessionCommand>),
 }
 
 // A command with the account that it applies to. A doc comment would replace the command's help.
@@ -43,7 +46,7 @@ pub(super) struct InAccount<C: Subcommand> {
     command: C,
 }
 
-/// Runs `quorate user`, `group`, `policy` or `role`.
+/// Runs `quorate user`, `group`, `policy`, `role` or `session`.
 pub(super) async fn run(
     admin: &AdminClient,
     command: IdentityCommand,
@@ -62,6 +65,9 @@ pub(super) async fn run(
         }
         IdentityCommand::Role(args) => {
             Box::pin(role::run(&client(args.account), args.command)).await
+        }
+        IdentityCommand::Session(args) => {
+            Box::pin(session::run(&client(args.account), args.command)).await
         }
     }
 }

@@ -186,3 +186,12 @@ impl fmt::Debug for AccessKeyCreated {
         write!(f, "AccessKeyCreated({})", self.key.access_key_id)
     }
 }
+
+/// The scope of a completed revocation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionsRevoked {
+    /// The number of the account.
+    pub account: String,
+    /// The person whose sessions were revoked, or `null` for all sessions of the account.
+    pub person: Option<String>,
+}

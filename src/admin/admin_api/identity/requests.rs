@@ -218,3 +218,14 @@ pub struct SetAccessKeyRequest {
     /// The description.
     pub description: Option<String>,
 }
+
+/// The sessions to revoke. Set exactly one of the fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct RevokeSessionsRequest {
+    /// A person who signed in through an identity provider: an LDAP user name or distinguished name,
+    /// or the value of the claim `sub`, `preferred_username` or `email`.
+    pub person: Option<String>,
+    /// Whether to revoke all sessions of the account.
+    pub all: bool,
+}

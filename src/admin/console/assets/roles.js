@@ -1,9 +1,9 @@
-// The Roles page: the roles of an account, and the OpenID Connect providers that their trust policies refer to.
+// The Roles page: the roles of an account, the OpenID Connect providers that they trust, and the revocation of sessions.
 
 import { h } from './dom.js';
 import { NONE, moment, span } from './format.js';
 import { Account, ROLE, documentField, documentView, prompt } from './identity.js';
-import { actions, card, facts, note, table } from './widgets.js';
+import { actions, button, card, facts, note, table, toast } from './widgets.js';
 
 /**
  * @typedef {import('./identity.js').Identity & { description: string, trust_policy: string,
@@ -13,6 +13,7 @@ import { actions, card, facts, note, table } from './widgets.js';
  */
 
 const PROVIDER = { collection: 'oidc-providers', noun: 'provider', command: ['role', 'provider'] };
+const REVOCATION = { collection: 'revoke-sessions', noun: 'session', command: ['session', 'revoke'] };
 
 /** @param {{ description: string, trust_policy: string, max_session_seconds: number }} role */
 const roleFields = (role) => [
@@ -71,6 +72,26 @@ function providersCard(account, providers) {
     providers.length ? table('Providers', columns, providers) : note('Add a provider so that its tokens can be exchanged for role sessions.'));
 }
 
+/** @param {Account} account */
+function sessionsCard(account) {
+  const revoke = (/** @type {object} */ body) => account.request('POST', REVOCATION, { body }).then(() => toast('The sessions were revoked'));
+  const ofPerson = () => prompt({
+    title: 'Revoke the sessions of a person', action: 'Revoke', isDangerous: true,
+    text: 'The cluster cannot check that this name has signed in. To prevent new sign-ins, disable the person at the identity provider.',
+    fields: [{ label: 'Person', name: 'person', required: true, help: 'Enter an LDAP user name or DN, or the sub, preferred_username or email claim.' }],
+    line: ({ person }) => account.line(REVOCATION, ['--person', person || 'NAME']),
+    run: ({ person }) => revoke({ person }),
+  });
+  const ofAccount = () => prompt({
+    title: `Revoke all sessions of ${account.selected.name}`, action: 'Revoke', isDangerous: true,
+    text: 'All temporary credentials of this account stop working, including those of its users and roles. Access keys keep working.',
+    line: () => account.line(REVOCATION, '--all'),
+    run: () => revoke({ all: true }),
+  });
+  return card('Sessions', { controls: [button('Revoke by person', ofPerson), button('Revoke all', ofAccount)] },
+    note('Sessions from LDAP and OpenID Connect last until they expire or are revoked, even if the provider disables the person.'));
+}
+
 /**
  * @param {Account} account
  * @param {Role} role
@@ -109,5 +130,5 @@ export async function show(page) {
   });
   return account.draw(ROLE, { title: 'Roles', controls: [create] },
     account.listCard(ROLE, { title: 'Roles', about: 'Users and workloads assume a role to obtain temporary credentials.', columns, rows }),
-    providersCard(account, providers));
+    providersCard(account, providers), sessionsCard(account));
 }

@@ -15,14 +15,16 @@ use crate::admin_api::error::ApiResult;
 use crate::admin_api::identity::{
     AccessKeyCreated, AccessKeyInfo, AccountInfo, CreateAccessKeyRequest, CreateGroupRequest,
     CreatePolicyRequest, CreateProviderRequest, CreateRoleRequest, CreateUserRequest, DeleteQuery,
-    GroupInfo, PolicyInfo, ProviderInfo, RoleInfo, SetAccessKeyRequest, SetGroupRequest,
-    SetPolicyRequest, SetProviderRequest, SetRoleRequest, SetUserRequest, UserInfo,
+    GroupInfo, PolicyInfo, ProviderInfo, RevokeSessionsRequest, RoleInfo, SessionsRevoked,
+    SetAccessKeyRequest, SetGroupRequest, SetPolicyRequest, SetProviderRequest, SetRoleRequest,
+    SetUserRequest, UserInfo,
 };
 
 /// Builds the routes below `/v1/accounts`.
 pub(in crate::admin_api) fn routes() -> Routes {
     Routes::new()
         .serve(endpoints::LIST_ACCOUNTS, accounts)
+        .serve(endpoints::REVOKE_SESSIONS, revoke_in_account)
         .serve(endpoints::LIST_USERS, list::<UserInfo>)
         .serve(endpoints::CREATE_USER, create::<CreateUserRequest>)
         .serve(endpoints::GET_USER, show::<UserInfo>)
@@ -144,4 +146,27 @@ async fn revoke_user(Call { control, path, .. }: Call<2>) -> ApiResult<UserInfo>
 
 async fn revoke_role(Call { control, path, .. }: Call<2>) -> ApiResult<RoleInfo> {
     revoke(Target::new(&*control, &path)?, IdentityKind::Role).await
+}
+
+async fn revoke_in_account(
+    Call { control, path, input }: Call<1, RevokeSessionsRequest>,
+) -> ApiResult<SessionsRevoked> {
+    let target = Target::new(&*control, &path)?;
+    let RevokeSessionsRequest { person, all } = input?;
+    let revoked = match (&person, all) {
+        (Some(name), false) => {
+            audit::resource(name);
+            target.registry.revoke_person(&target.owner, name).await
+        }
+        (None, true) => {
+            let revoked = target.change(|edit| {
+                edit.revoke_all_sessions();
+                Ok(())
+            });
+            revoked.await
+        }
+        _ => Err(IamError::ValidationError("set exactly one of person and all".to_owned())),
+    };
+    revoked.map_err(admin_error)?;
+    Ok(SessionsRevoked { account: AccountNumber::of(&target.owner.0).to_string(), person })
 }

@@ -16,7 +16,7 @@ use super::view::{Resource, View};
 /// The target of a request below `/v1/accounts/{account}`.
 pub(super) struct Target {
     pub(super) registry: Registry,
-    owner: OwnerId,
+    pub(super) owner: OwnerId,
     now: UnixMillis,
     /// The path parameter `name`. It is empty in a request for a collection.
     pub(super) name: String,
