@@ -459,7 +459,7 @@ async fn listen(
     let environment = Environment { clock, tasks, connections: client_connections };
     let mut listeners = HttpListeners { environment, limits, recorder, servers: Vec::new() };
     let health = Arc::clone(admin_backend) as Arc<dyn Health>;
-    let federation = super::federation::start(config, &admin_backend.node)?;
+    let federation = super::federation::start(config, extensions, &admin_backend.node)?;
     let backends = (&admin_backend.node, health, Arc::clone(&federation));
     let (s3, kv) =
         open_client_ports(&mut listeners, config, extensions, backends, certificate).await?;

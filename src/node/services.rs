@@ -67,7 +67,7 @@ impl Services {
     ) -> anyhow::Result<Self> {
         anyhow::ensure!(node.connector.set(connector).is_ok(), "the services are already running");
         start_background_work(config, node)?;
-        let federation = super::federation::start(config, node)?;
+        let federation = super::federation::start(config, &Extensions::default(), node)?;
         let health = Arc::new(RegistryHealth(Arc::clone(node)));
         let settings = (config, &Extensions::default(), &Limits::default());
         Ok(Self { node: Arc::clone(node), port: S3Port::new(node, settings, health, federation) })

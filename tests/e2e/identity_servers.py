@@ -15,7 +15,7 @@ from typing import Any
 import urllib3
 
 from cluster import clean_environment, free_port, until
-from issuer import certificates
+from issuer import Certificates, certificates
 from programs import run
 
 INSTALLED = pathlib.Path(os.environ.get("E2E_SDKS", "/nonexistent"))
@@ -154,12 +154,13 @@ def keycloak(folder: pathlib.Path, realm: dict[str, Any]) -> Iterator[str]:
 class OpenLdap:
     """A slapd for dc=example,dc=org that requires TLS, and shows its entries only to cn=reader."""
 
-    def __init__(self, folder: pathlib.Path, entries: str) -> None:
+    def __init__(self, folder: pathlib.Path, entries: str, tls: Certificates | None = None) -> None:
         self.folder, self.plain_port, self.tls_port = folder, free_port(), free_port()
-        self.ca, certificate, key = certificates(folder)
+        self.ca, certificate, key = tls or certificates(folder)
         (folder / "data").mkdir()
         (folder / "entries.ldif").write_text(entries, encoding="utf-8")
-        schemas = (f"include {OPENLDAP}/etc/ldap/schema/{name}.schema" for name in ("core", "cosine", "inetorgperson"))
+        names = ("core", "cosine", "inetorgperson", "nis")
+        schemas = (f"include {OPENLDAP}/etc/ldap/schema/{name}.schema" for name in names)
         settings = f"""
 modulepath {OPENLDAP}/usr/lib/ldap
 moduleload back_mdb

@@ -30,6 +30,7 @@ CURVES = {"ES256": "P-256", "ES384": "P-384", "EdDSA": "Ed25519"}
 HASHES: dict[str, Any] = {"256": SHA256, "384": SHA384, "512": SHA512}
 
 Response = tuple[int, Any]
+Certificates = tuple[pathlib.Path, pathlib.Path, pathlib.Path]
 
 
 def encode(data: bytes) -> str:
@@ -69,7 +70,7 @@ class SigningKey:
         return bytes(schemes[self.algorithm[:2]](self.private).sign(HASHES[self.algorithm[2:]].new(message)))
 
 
-def certificates(folder: pathlib.Path) -> tuple[pathlib.Path, pathlib.Path, pathlib.Path]:
+def certificates(folder: pathlib.Path) -> Certificates:
     """Creates a CA and a certificate for 127.0.0.1. Returns the paths of the CA, the certificate and its key."""
     ca, ca_key, certificate, key = (folder / name for name in ("ca.pem", "ca.key", "server.pem", "server.key"))
     request = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
@@ -80,6 +81,15 @@ def certificates(folder: pathlib.Path) -> tuple[pathlib.Path, pathlib.Path, path
     return ca, certificate, key
 
 
+def self_signed(folder: pathlib.Path) -> Certificates:
+    """Works like `certificates`, but the server's certificate is its own CA."""
+    certificate, key = folder / "self-signed.pem", folder / "self-signed.key"
+    request = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+    extensions = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=critical,CA:TRUE"]
+    run([*request, "-subj", "/CN=127.0.0.1", *extensions, "-keyout", key, "-out", certificate])
+    return certificate, certificate, key
+
+
 class Issuer:
     """An issuer that signs in whichever user the test names, and records the requests that it receives."""
 
@@ -87,13 +97,18 @@ class Issuer:
         self.keys = [SigningKey()]
         self.requests: list[str] = []
         # Changes to the discovery document.
-        self.metadata: dict[str, str] = {}
+        self.metadata: dict[str, Any] = {}
         # The claims of the next user who signs in. None makes the issuer deny the sign-in.
         self.user: dict[str, Any] | None = {}
         # If set, the response to every request.
         self.override: Response | None = None
         # If set, the bearer token that every request must carry.
         self.bearer: str | None = None
+        # The only way in which the client may authenticate: client_secret_basic, client_secret_post or none.
+        self.authentication = "client_secret_basic"
+        # The response of the UserInfo endpoint. A test announces that endpoint through `metadata`.
+        self.user_info: Response = (200, {"sub": "ada"})
+        self.access_token = secrets.token_urlsafe()
         self._codes: dict[str, dict[str, str]] = {}
         self._server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), functools.partial(_Handler, self))
         if tls:
@@ -140,18 +155,28 @@ class Issuer:
             return 302, f"{fields['redirect_uri']}?{urllib.parse.urlencode({**result, 'state': fields['state']})}"
         if path == "/realm/token":
             return self._exchange(fields, authorization)
+        if path == "/realm/userinfo":
+            return self.user_info if authorization == f"Bearer {self.access_token}" else (401, {})
         return (200, self.jwks()) if path == "/realm/keys" else (404, {})
 
     def _exchange(self, fields: dict[str, str], authorization: str | None) -> Response:
         client = base64.b64encode(f"{CLIENT_ID}:{urllib.parse.quote(CLIENT_SECRET)}".encode()).decode()
-        if authorization != f"Basic {client}":
+        # Okta rejects a request that identifies the client twice.
+        if authorization and "client_id" in fields:
+            return 400, {"error": "invalid_request"}
+        expected = {
+            "client_secret_basic": (f"Basic {client}", None, None),
+            "client_secret_post": (None, CLIENT_ID, CLIENT_SECRET),
+            "none": (None, CLIENT_ID, None),
+        }
+        if (authorization, fields.get("client_id"), fields.get("client_secret")) != expected[self.authentication]:
             return 401, {"error": "invalid_client"}
         start = self._codes.pop(fields["code"], {})
         challenge = encode(hashlib.sha256(fields["code_verifier"].encode()).digest())
         if (start.get("code_challenge"), start.get("redirect_uri")) != (challenge, fields["redirect_uri"]):
             return 400, {"error": "invalid_grant"}
         claims: dict[str, Any] = {"nonce": start["nonce"], **(self.user or {})}
-        return 200, {"id_token": self.token(**claims)}
+        return 200, {"id_token": self.token(**claims), "access_token": self.access_token}
 
 
 class _Handler(http.server.BaseHTTPRequestHandler):
@@ -166,7 +191,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         self.send_response(status)
         if status == 302:
             self.send_header("location", body)
-        content = json.dumps(body).encode()
+        content = body if isinstance(body, bytes) else json.dumps(body).encode()
         self.send_header("content-length", str(len(content)))
         self.end_headers()
         self.wfile.write(content)

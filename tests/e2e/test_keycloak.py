@@ -21,13 +21,15 @@ def realm(console_url):
     """Returns the realm that the manual describes: a client that requires PKCE and has a group mapper."""
     claims = {"claim.name": "groups", "full.path": "false", "id.token.claim": "true", "access.token.claim": "true"}
     mapper = {"name": "groups", "protocol": "openid-connect", "protocolMapper": "oidc-group-membership-mapper"}
+    # This claim is only in the UserInfo response.
+    teams = {"claim.name": "teams", "full.path": "false", "id.token.claim": "false", "userinfo.token.claim": "true"}
     application = {
         "clientId": CLIENT_ID,
         "secret": CLIENT_SECRET,
         "redirectUris": [console_url],
         "directAccessGrantsEnabled": True,
         "attributes": {"pkce.code.challenge.method": "S256"},
-        "protocolMappers": [{**mapper, "config": claims}],
+        "protocolMappers": [{**mapper, "config": claims}, {**mapper, "name": "teams", "config": teams}],
     }
     person = {"enabled": True, "lastName": "Test", "credentials": [{"type": "password", "value": PASSWORD}]}
     users = [
@@ -51,7 +53,7 @@ issuers = [{{ url = "{url}", policy_claim = "groups", account = "{account.number
 console_issuer = "{url}"
 console_client_id = "{CLIENT_ID}"
 console_client_secret = "{CLIENT_SECRET}"
-operator_claim = "groups"
+operator_claim = "teams"
 operator_values = ["storage-admins"]
 """,
         )

@@ -88,9 +88,9 @@ impl From<FederationError> for QueryError {
             FederationError::Token(_) | FederationError::CodeRejected(_) => {
                 Code::InvalidIdentityToken
             }
-            FederationError::IssuerUnreachable | FederationError::DirectoryUnreachable => {
-                Code::IDPCommunicationError
-            }
+            FederationError::IssuerUnreachable
+            | FederationError::UserInfoUnavailable
+            | FederationError::DirectoryUnreachable => Code::IDPCommunicationError,
             FederationError::Denied(_) | FederationError::WrongPassword => Code::AccessDenied,
             FederationError::LockedOut | FederationError::Busy => Code::Throttling,
             FederationError::Unready(_) => Code::ServiceUnavailable,

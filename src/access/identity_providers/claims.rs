@@ -7,6 +7,7 @@ use ring::digest::{SHA256, digest};
 use serde_json::Value;
 
 use quorate_registry::identities::limits::TAGS_MAX;
+use quorate_registry::identities::{ALL_ABSENT_KEYS, UNKNOWN_KEYS};
 
 use super::oidc::{Claims, TokenError, texts};
 
@@ -24,14 +25,33 @@ pub(super) type Values = BTreeMap<String, Vec<String>>;
 /// client ID that was accepted.
 pub(super) fn by_condition_name(claims: &Claims, audience: &str) -> Values {
     let mut values = Values::new();
-    for (name, texts) in claims.top_level() {
+    for (name, texts) in claims.flattened() {
         // A claim such as `SUB` must not replace `sub`.
         let lowercase = name.to_ascii_lowercase();
         if lowercase == name || claims.get(&lowercase).is_none() {
-            values.insert(lowercase, texts);
+            values.entry(lowercase).or_insert(texts);
         }
     }
     values.insert("aud".to_owned(), vec![audience.to_owned()]);
+    values
+}
+
+/// Returns the lowercase condition keys of the claims that the issuer replaced with a reference to
+/// another server (OpenID Connect Core, section 5.6.2). A node never follows such a reference.
+pub(super) fn distributed_keys(claims: &Claims, prefix: &str) -> Vec<String> {
+    let names = claims.get("_claim_names").and_then(Value::as_object).into_iter().flatten();
+    names.map(|(name, _)| format!("{prefix}:{name}").to_ascii_lowercase()).collect()
+}
+
+/// Returns all claims as condition keys with the prefix `jwt`, and lists those that are unknown.
+pub(super) fn session_values(claims: &Claims, audience: &str) -> Values {
+    let named = by_condition_name(claims, audience).into_iter();
+    let mut values: Values = named.map(|(name, texts)| (format!("jwt:{name}"), texts)).collect();
+    let mut unknown = distributed_keys(claims, "jwt");
+    unknown.extend(claims.is_incomplete.then(|| ALL_ABSENT_KEYS.to_owned()));
+    if !unknown.is_empty() {
+        values.insert(UNKNOWN_KEYS.to_owned(), unknown);
+    }
     values
 }
 

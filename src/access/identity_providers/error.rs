@@ -17,6 +17,12 @@ pub enum FederationError {
     /// The issuer's keys or endpoints are unavailable.
     #[error("the node cannot reach the OpenID Connect issuer; retry, or check 'quorate status'")]
     IssuerUnreachable,
+    /// The user's access depends on claims that the UserInfo endpoint did not return.
+    #[error(
+        "the issuer's UserInfo endpoint did not return the user's claims; retry, or check the \
+         node's log and oidc.console_userinfo"
+    )]
+    UserInfoUnavailable,
     /// The issuer did not exchange the authorization code, and returned this error code.
     #[error("the issuer rejected the authorization code ({0}); sign in again")]
     CodeRejected(String),
@@ -48,6 +54,7 @@ impl FederationError {
     pub(super) const fn outcome_label(&self) -> &'static str {
         match self {
             Self::IssuerUnreachable
+            | Self::UserInfoUnavailable
             | Self::DirectoryUnreachable
             | Self::Unready(_)
             | Self::Iam(IamError::Registry(_)) => "unavailable",

@@ -14,10 +14,12 @@ pub mod oidc;
 
 mod claims;
 mod error;
+mod placeholder;
 mod providers;
 mod sessions;
 
 pub use error::FederationError;
+pub(crate) use placeholder::names_existing_role;
 pub use providers::{ConsoleSignOn, Federation};
 pub(crate) use sessions::RoleRequest;
 pub use sessions::{ConsoleAccess, Lifetime, SignIn};

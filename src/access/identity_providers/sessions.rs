@@ -15,22 +15,24 @@ use quorate_registry::identities::limits::{
 };
 use quorate_registry::identities::{
     Account, CallContext, IdentityKind, SessionCredentials, SessionRequest, SessionSubject, TagMap,
+    UNKNOWN_KEYS,
 };
+use quorate_registry::ldap_names::conventional_dn;
 use quorate_registry::settings::policy::IdentityPolicy;
 use quorate_registry::{OwnerId, Registry};
 
 use super::claims::{self, Values};
 use super::error::FederationError;
+use super::ldap::LdapUser;
 use super::oidc::{self, Callback, Claims, PolicyClaim};
+use super::placeholder::names_existing_role;
 use super::providers::{ConsoleSignOn, Federation};
 
 const ASSUME_ACTION: &str = "sts:AssumeRoleWithWebIdentity";
 const TAG_ACTION: &str = "sts:TagSession";
-/// The claims that a role's session keeps, under the name of the issuer.
+/// The claims that a role's session also stores under the name of the issuer, where a node of an
+/// earlier release looks for them.
 const ROLE_CLAIMS: [&str; 4] = ["sub", "aud", "email", "preferred_username"];
-/// The claims that a session without a role keeps, under the prefix `jwt`.
-const JWT_CLAIMS: [&str; 8] =
-    ["sub", "aud", "iss", "email", "preferred_username", "name", "upn", "groups"];
 
 static SIGN_INS: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
@@ -181,6 +183,9 @@ impl SignIn<'_> {
             (claims::by_condition_name(claims, &audience), claims::session_tags(claims)?);
         let call = self.call.clone().with("sts:RoleSessionName", request.session_name);
         let call = with_values(call.with_resource_tags(&role.tags), provider.name(), ':', &values);
+        let call = with_values(call, "jwt", ':', &values);
+        let unknown = [provider.name(), "jwt"].map(|it| claims::distributed_keys(claims, it));
+        let call = unknown.iter().flatten().fold(call, |call, key| call.with(UNKNOWN_KEYS, key));
         let call = tags.keys().fold(call, |call, key| call.with("aws:TagKeys", key));
         let call = with_values(call, "aws:RequestTag", '/', &tags);
         let provider_arn = account.provider_arn(provider);
@@ -195,12 +200,54 @@ impl SignIn<'_> {
         }
 
         let mut kept = claims::select(&values, provider.name(), &ROLE_CLAIMS);
+        kept.extend(claims::session_values(claims, &audience));
         kept.insert("aws:FederatedProvider".to_owned(), vec![provider_arn]);
         // The tags are passed as condition values, because a tag in a token can have several values.
         kept.extend(tags.into_iter().map(|(key, it)| (format!("aws:PrincipalTag/{key}"), it)));
         let subject = SessionSubject::Role { account: &account, role, caller: None };
         let credentials = self.issue(subject, request.session_name, kept)?;
         Ok(WebSession { credentials, account: account.owner().clone(), audience })
+    }
+
+    /// Denies an ARN that has the name of an existing role, but the number of no account.
+    fn check_placeholder(
+        &self,
+        arn: &str,
+        claims: &Claims,
+        rules: &PolicyClaim,
+    ) -> Result<(), FederationError> {
+        let account = self.configured_account(&rules.account)?;
+        let issuer =
+            claims.issuer.split_once("://").map_or(claims.issuer.as_str(), |(_, name)| name);
+        match names_existing_role(self.registry, arn, account.owner(), &[issuer]) {
+            true => Err(denied(
+                "RoleArn names no account of this cluster; use the number of the role's account",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    fn with_mapped_policies(
+        &self,
+        account: &Account,
+        user: LdapUser,
+    ) -> Result<SessionCredentials, FederationError> {
+        let LdapUser { dn, names, groups, policies } = user;
+        if policies.is_empty() {
+            return Err(denied("ldap.policies gives this user no policy"));
+        }
+        // The missing policy may be the one that restricts the user.
+        if let Some(missing) = policies.iter().find(|name| account.policy_by_name(name).is_err()) {
+            return Err(denied(format!(
+                "ldap.policies gives this user the policy '{missing}', which does not exist; \
+                 create the policy or remove it from ldap.policies"
+            )));
+        }
+        let name = claims::session_name(names.first().unwrap_or(&dn));
+        let groups: Vec<String> = groups.iter().map(|group| conventional_dn(group)).collect();
+        let kept = [("ldap:user", vec![dn]), ("ldap:username", names), ("ldap:groups", groups)];
+        let kept = Values::from(kept.map(|(key, values)| (key.to_owned(), values)));
+        self.issue(SessionSubject::External { account, policies: &policies }, &name, kept)
     }
 
     fn with_claimed_policies(
@@ -215,8 +262,7 @@ impl SignIn<'_> {
             let claim = &rules.claim;
             return Err(denied(format!("the token's '{claim}' claim names no policy that exists")));
         }
-        let kept =
-            claims::select(&claims::by_condition_name(claims, &audience), "jwt", &JWT_CLAIMS);
+        let kept = claims::session_values(claims, &audience);
         let subject = SessionSubject::External { account: &account, policies: &policies };
         let credentials = self.issue(subject, &claims::session_name(&claims.subject), kept)?;
         Ok(WebSession { credentials, account: account.owner().clone(), audience })
@@ -238,17 +284,20 @@ fn with_values(
 }
 
 /// Returns the distinct names that refer to a policy of the account. The other names are dropped,
-/// because a claim often lists groups that have nothing to do with storage.
+/// because a claim often lists groups that have nothing to do with storage. Letter case must match,
+/// because `ConsoleAdmin` and `consoleAdmin` can be different groups at the issuer.
 fn existing_policies(account: &Account, names: Vec<String>) -> Vec<String> {
-    let existing = names.into_iter().filter(|name| account.policy_by_name(name).is_ok());
+    let existing = names
+        .into_iter()
+        .filter(|name| account.policy_by_name(name).is_ok_and(|it| it.name == *name));
     existing.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 impl Federation {
     /// Exchanges a token for a session, and also returns the token's claims.
     ///
-    /// An ARN that names no account of this cluster counts as no role. The AWS SDKs require the
-    /// parameter, so MinIO's users send a placeholder.
+    /// An ARN that names no account of this cluster counts as no role, unless it has the name of an
+    /// existing role.
     pub(crate) async fn web_identity(
         &self,
         sign_in: &SignIn<'_>,
@@ -265,6 +314,9 @@ impl Federation {
                 }
                 (_, Some(rules)) => {
                     let audience = claims.audience(&rules.client_ids)?;
+                    role.map_or(Ok(()), |role| {
+                        sign_in.check_placeholder(role.arn, &claims, rules)
+                    })?;
                     sign_in.with_claimed_policies(&claims, rules, audience)?
                 }
                 (_, None) => {
@@ -291,16 +343,7 @@ impl Federation {
         let result = directory.authenticate(username, password).await.and_then(|user| {
             (sign_in.on_verified)(&user.dn);
             let account = sign_in.configured_account(&directory.settings.account)?;
-            let policies = existing_policies(&account, user.policies);
-            if policies.is_empty() {
-                return Err(denied("ldap.policies gives this user no policy that exists"));
-            }
-            let username = username.trim().to_ascii_lowercase();
-            let name = claims::session_name(&username);
-            let kept = [("ldap:user", user.dn), ("ldap:username", username)];
-            let kept = Values::from(kept.map(|(key, value)| (key.to_owned(), vec![value])));
-            let subject = SessionSubject::External { account: &account, policies: &policies };
-            sign_in.issue(subject, &name, kept)
+            sign_in.with_mapped_policies(&account, user)
         });
         record("ldap", result)
     }
@@ -331,7 +374,13 @@ impl ConsoleSignOn {
         if let Some(reason) = sign_in.registry.unready() {
             return Err(FederationError::Unready(reason));
         }
-        let session = match (&self.role_arn, &self.flow.issuer.settings.policy_claim) {
+        let rules = &self.flow.issuer.settings.policy_claim;
+        // A trust policy may deny by a missing claim, so only a policy claim works without UserInfo.
+        let names_policies = rules.as_ref().is_some_and(|it| claims.get(&it.claim).is_some());
+        if claims.is_incomplete && (self.role_arn.is_some() || !names_policies) {
+            return Err(FederationError::UserInfoUnavailable);
+        }
+        let session = match (&self.role_arn, rules) {
             (Some(arn), _) => {
                 let session_name = &claims::session_name(&claims.subject);
                 sign_in.assume_role(claims, RoleRequest { arn, session_name })?

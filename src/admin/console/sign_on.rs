@@ -62,6 +62,7 @@ impl From<FederationError> for ConsoleError {
         match error {
             FederationError::Invalid(_) => Self::Invalid(message),
             FederationError::IssuerUnreachable
+            | FederationError::UserInfoUnavailable
             | FederationError::Busy
             | FederationError::Unready(_)
             | FederationError::Iam(IamError::Registry(_)) => Self::Unavailable(message),

@@ -12,6 +12,7 @@ use serde::Deserialize;
 
 use quorate_api::s3::IgnoredHeader;
 
+use super::oidc::OidcExtensions;
 use super::sections::Config;
 use super::values::list;
 
@@ -31,6 +32,8 @@ pub struct ExtendedConfig {
 pub struct Extensions {
     /// Further keys of the `[s3]` section.
     pub s3: S3Extensions,
+    /// Further keys of the `[oidc]` section.
+    pub oidc: OidcExtensions,
 }
 
 /// Further keys of the `[s3]` section.
@@ -54,6 +57,9 @@ impl Extensions {
     /// Returns every key in the form `section.key`, with its normalized value.
     pub(super) fn settings(&self) -> Vec<(&'static str, String)> {
         let names: Vec<&str> = self.s3.ignored_headers.iter().map(IgnoredHeader::as_str).collect();
-        vec![("s3.ignored_headers", names.join(", "))]
+        vec![
+            ("s3.ignored_headers", names.join(", ")),
+            ("oidc.console_userinfo", self.oidc.console_userinfo.as_str().to_owned()),
+        ]
     }
 }

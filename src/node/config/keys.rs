@@ -13,6 +13,7 @@ use super::extensions::S3Extensions;
 use super::index::Index;
 use super::ldap::Ldap;
 use super::oidc::Oidc;
+use super::oidc::OidcExtensions;
 use super::packing::Packing;
 use super::sections::{
     Admin, Cluster, Config, Console, Hints, Kv, Limits, Log, Node, Peer, Repair, S3, Store, Vault,
@@ -41,7 +42,7 @@ pub(super) fn keys_of(section: &str) -> Option<&'static [&'static str]> {
 
 /// Returns the section and the name of each key that [`Config`] does not hold.
 pub(super) fn extension_keys() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let extended = [("s3", fields_of::<S3Extensions>())];
+    let extended = [("s3", fields_of::<S3Extensions>()), ("oidc", fields_of::<OidcExtensions>())];
     extended.into_iter().flat_map(|(section, keys)| keys.iter().map(move |key| (section, *key)))
 }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Deserializer, de};
 use toml::Value;
 
 use quorate_access::identity_providers::ldap::{LdapTransport, check_filter};
+use quorate_registry::ldap_names::is_valid_dn;
 
 use super::check::Fault;
 use super::oidc::inline_toml;
@@ -125,6 +126,13 @@ impl Ldap {
         {
             faults
                 .extend(check_filter(filter).err().map(|it| Fault { key, reason: it.to_string() }));
+        }
+        for dn in self.policies.keys().filter(|dn| !is_valid_dn(dn)) {
+            let reason = format!(
+                "'{dn}' is not a valid distinguished name: expected a value such as \
+                 'cn=Guests\\, EU,dc=example', with a backslash before a comma inside a value"
+            );
+            faults.push(Fault { key: "ldap.policies", reason });
         }
         faults
     }

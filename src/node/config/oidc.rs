@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, de};
 use toml::{Table, Value};
 
-use quorate_access::identity_providers::oidc::Origin;
+use quorate_access::identity_providers::oidc::{Origin, UserInfoSource};
 
 use super::check::Fault;
 use super::values::{Secret, duration, list};
@@ -44,6 +44,15 @@ pub struct Oidc {
     /// The values of that claim that make a console user an operator.
     #[serde(deserialize_with = "list")]
     pub operator_values: Vec<String>,
+}
+
+/// Further keys of the `[oidc]` section.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct OidcExtensions {
+    /// The endpoint from which the console reads the claims that an ID token lacks.
+    pub console_userinfo: UserInfoSource,
 }
 
 /// One entry of `oidc.issuers`.

@@ -83,6 +83,18 @@ impl Fetcher for HttpFetcher {
         self.send(url, ClientRequest { headers, ..ClientRequest::default() }).await
     }
 
+    async fn get_as_user(
+        &self,
+        url: &str,
+        access_token: &str,
+    ) -> Result<(StatusCode, Bytes), FetchError> {
+        let headers = vec![
+            ("user-agent", "quorate".to_owned()),
+            ("authorization", format!("Bearer {access_token}")),
+        ];
+        self.send(url, ClientRequest { headers, ..ClientRequest::default() }).await
+    }
+
     async fn post(
         &self,
         url: &str,

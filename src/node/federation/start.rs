@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 
-use crate::config::{Config, Ldap, Oidc, OidcIssuer};
+use crate::config::{Config, Extensions, Ldap, Oidc, OidcIssuer};
 use crate::start::Node;
 use quorate_access::identity_providers::ldap::{LdapDirectory, LdapSettings, Search};
 use quorate_access::identity_providers::oidc::{
@@ -24,7 +24,11 @@ use super::health::{Provider, watcher};
 ///
 /// # Errors
 /// Returns an error if the trusted certificates of a provider cannot be loaded.
-pub(crate) fn start(config: &Config, node: &Node) -> anyhow::Result<Arc<Federation>> {
+pub(crate) fn start(
+    config: &Config,
+    extensions: &Extensions,
+    node: &Node,
+) -> anyhow::Result<Arc<Federation>> {
     let clock: Arc<dyn Clock> = Arc::new(AgreedClock {
         own: Arc::clone(&node.environment().clock),
         peers: Arc::clone(&node.coordinator.context().clocks),
@@ -36,7 +40,8 @@ pub(crate) fn start(config: &Config, node: &Node) -> anyhow::Result<Arc<Federati
             format!("cannot set up TLS for {}: check its ca_file in oidc.issuers", entry.url)
         })?;
         let serves_console = config.oidc.console_issuer.as_ref() == Some(&entry.url);
-        let settings = IssuerSettings { serves_console, ..issuer_settings(entry) };
+        let user_info = extensions.oidc.console_userinfo.clone();
+        let settings = IssuerSettings { serves_console, user_info, ..issuer_settings(entry) };
         let issuer = Arc::new(Issuer::new(settings, Arc::new(fetcher), Arc::clone(&clock)));
         if serves_console {
             console = console_sign_on(&config.oidc, Arc::clone(&issuer));
@@ -69,7 +74,7 @@ fn issuer_settings(entry: &OidcIssuer) -> IssuerSettings {
             account,
             client_ids,
         }),
-        serves_console: false,
+        ..IssuerSettings::default()
     }
 }
 

@@ -1,5 +1,5 @@
 //! An LDAPv3 connection (RFC 4511) with the three operations that a sign-in needs: StartTLS, simple
-//! bind, and a search that returns only distinguished names.
+//! bind, and a search that returns distinguished names and one attribute.
 //!
 //! The `ldap3` crate (0.12.1) is not used, because a faulty server could crash the node:
 //! - Its decoder buffers a message of any declared length, and queues search results without limit.
@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::ber::{
-    self, BOOLEAN, ENUMERATED, INTEGER, OCTET_STRING, Reader, SEQUENCE, constructed, element,
+    self, BOOLEAN, ENUMERATED, INTEGER, OCTET_STRING, Reader, SEQUENCE, SET, constructed, element,
     integer, string,
 };
 use super::filter::InvalidFilter;
@@ -33,6 +33,9 @@ const SEARCH_REFERENCE: u8 = 0x73;
 const EXTENDED_REQUEST: u8 = 0x77;
 const EXTENDED_RESPONSE: u8 = 0x78;
 const START_TLS: &str = "1.3.6.1.4.1.1466.20037";
+
+/// The attribute name with which a search requests no attribute.
+pub(super) const NO_ATTRIBUTE: &str = "1.1";
 
 /// The result code of a search that matched more entries than its limit.
 const SIZE_LIMIT_EXCEEDED: u32 = 4;
@@ -78,11 +81,34 @@ pub(super) enum LdapError {
     Filter(#[from] InvalidFilter),
 }
 
+/// An entry that a search found.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Entry {
+    pub(super) dn: String,
+    /// The text values of the requested attribute, which the server may return under another name.
+    pub(super) values: Vec<String>,
+}
+
+fn parse_entry(mut fields: Reader<'_>) -> Option<Entry> {
+    let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
+    let mut entry = Entry { dn: text(fields.tagged(OCTET_STRING)?)?, values: Vec::new() };
+    let mut attributes = Reader(fields.tagged(SEQUENCE)?);
+    while !attributes.0.is_empty() {
+        let mut attribute = Reader(attributes.tagged(SEQUENCE)?);
+        let _name = attribute.tagged(OCTET_STRING)?;
+        let mut values = Reader(attribute.tagged(SET)?);
+        while !values.0.is_empty() {
+            entry.values.extend(text(values.tagged(OCTET_STRING)?));
+        }
+    }
+    Some(entry)
+}
+
 /// A message from the server.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Response {
-    /// An entry that a search found, with its distinguished name.
-    Entry(String),
+    /// An entry that a search found.
+    Entry(Entry),
     /// A referral to another server, which is never followed.
     Reference,
     /// The end of the operation. `tag` identifies the kind of operation.
@@ -96,9 +122,7 @@ pub(super) fn parse_response(message: &[u8]) -> Option<(u32, Response)> {
     let (tag, content) = message.any()?;
     let mut fields = Reader(content);
     let response = match tag {
-        SEARCH_ENTRY => {
-            Response::Entry(std::str::from_utf8(fields.tagged(OCTET_STRING)?).ok()?.to_owned())
-        }
+        SEARCH_ENTRY => Response::Entry(parse_entry(fields)?),
         SEARCH_REFERENCE => Response::Reference,
         _ => {
             let code = fields.number(ENUMERATED)?;
@@ -187,18 +211,19 @@ impl Connection {
         outcome(self.receive().await?, BIND_RESPONSE, operation)
     }
 
-    /// Returns the distinguished names of the entries below `base` that match an encoded filter.
+    /// Returns the entries below `base` that match an encoded filter, with the values of `attribute`.
     /// The search fails if more than `limit` entries match.
     pub(super) async fn search(
         &mut self,
         operation: &'static str,
         (base, filter): (&str, Vec<u8>),
+        attribute: &str,
         limit: u16,
-    ) -> Result<Vec<String>, LdapError> {
+    ) -> Result<Vec<Entry>, LdapError> {
         let (whole_subtree, never_dereference) =
             (element(ENUMERATED, &[2]), element(ENUMERATED, &[0]));
         let (no_time_limit, types_only) = (integer(0), element(BOOLEAN, &[0]));
-        let no_attributes = constructed(SEQUENCE, &[string("1.1")]);
+        let attributes = constructed(SEQUENCE, &[string(attribute)]);
         let fields = [
             string(base),
             whole_subtree,
@@ -207,13 +232,13 @@ impl Connection {
             no_time_limit,
             types_only,
             filter,
-            no_attributes,
+            attributes,
         ];
         self.send(constructed(SEARCH_REQUEST, &fields)).await?;
         let mut found = Vec::new();
         loop {
             match self.receive().await? {
-                Response::Entry(dn) if found.len() < usize::from(limit) => found.push(dn),
+                Response::Entry(entry) if found.len() < usize::from(limit) => found.push(entry),
                 Response::Entry(_) | Response::Done { code: SIZE_LIMIT_EXCEEDED, .. } => {
                     return Err(LdapError::TooManyEntries);
                 }

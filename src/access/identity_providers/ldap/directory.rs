@@ -7,6 +7,7 @@
 //! 2. An unknown user and a wrong password produce the same error and the same lockout.
 //! 3. A user whose groups cannot be listed completely is not signed in, because a missing group may
 //!    have a policy that denies access.
+//! 4. A user's names, groups and policies do not depend on the name that the user entered.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -18,10 +19,12 @@ use tokio::sync::Semaphore;
 
 use crate::identity_providers::error::FederationError;
 use quorate_base::env::{Clock, Monotonic, deadline_in, log, metrics, timeout_at};
+use quorate_registry::ldap_names::normalize_dn;
 
-use super::connection::{Connection, LdapConnector, LdapError, LdapTransport};
+use super::connection::{Connection, Entry, LdapConnector, LdapError, LdapTransport, NO_ATTRIBUTE};
 use super::failures::Failures;
 use super::filter::{self, Placeholders};
+use super::user_names::NameAttribute;
 
 /// Time limit for one sign-in, including the wait for a free connection.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,6 +32,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECTIONS_MAX: usize = 8;
 /// Maximum number of groups of one user.
 const GROUPS_MAX: u16 = 1_000;
+/// Maximum number of names of one user. Each name costs up to two searches.
+const NAMES_MAX: usize = 64;
 /// Maximum length of a user name or a password, in bytes.
 const INPUT_BYTES_MAX: usize = 1_024;
 /// The time between two checks of a healthy server.
@@ -73,6 +78,10 @@ pub struct LdapSettings {
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::identity_providers) struct LdapUser {
     pub(in crate::identity_providers) dn: String,
+    /// The names with which the user can sign in, in lowercase. The primary name is first.
+    pub(in crate::identity_providers) names: Vec<String>,
+    /// The distinguished names of the user's groups.
+    pub(in crate::identity_providers) groups: Vec<String>,
     /// The names of the policies of the user and the user's groups.
     pub(in crate::identity_providers) policies: Vec<String>,
 }
@@ -96,19 +105,19 @@ pub struct LdapDirectory {
     health: Mutex<Health>,
 }
 
-/// Normalizes a distinguished name for comparison: letter case and spaces after the commas between
-/// its components are ignored.
-pub(super) fn normalize_dn(dn: &str) -> String {
-    let (mut normal, mut is_escaped, mut is_start) = (String::new(), false, true);
-    for c in dn.chars() {
-        if is_start && c == ' ' {
-            continue;
-        }
-        is_start = c == ',' && !is_escaped;
-        is_escaped = c == '\\' && !is_escaped;
-        normal.extend(c.to_lowercase());
-    }
-    normal
+/// Removes repeated names, and keeps the order of the others.
+fn distinct(mut names: Vec<String>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    names.retain(|name| seen.insert(name.clone()));
+    names
+}
+
+fn unusable_name() -> FederationError {
+    FederationError::Denied(format!(
+        "cannot determine the user's name in the directory; ldap.bind_dn must be able to read the \
+         attributes in ldap.user_filter, and they must hold a unique name and at most {NAMES_MAX} \
+         spellings"
+    ))
 }
 
 impl Search {
@@ -135,20 +144,105 @@ impl LdapDirectory {
         }
     }
 
-    /// Connects, and returns the connection with the distinguished name of the user. A name that
-    /// matches several entries counts as unknown.
-    async fn find_user(&self, username: &str) -> Result<(Connection, Option<String>), LdapError> {
+    /// Opens a connection that has the rights of the lookup account.
+    async fn connect(&self) -> Result<Connection, LdapError> {
         let mut connection = Connection::open(&*self.connector, self.settings.transport).await?;
         if let Some((dn, password)) = &self.settings.lookup {
             connection.bind("the bind as ldap.bind_dn", dn, password).await?;
         }
+        Ok(connection)
+    }
+
+    /// Returns the entry of a user with one attribute. A name that matches several entries counts as
+    /// unknown.
+    async fn find_user(
+        &self,
+        connection: &mut Connection,
+        username: &str,
+        attribute: &str,
+    ) -> Result<Option<Entry>, LdapError> {
         let search = self.settings.users.encode(Placeholders { username, dn: "" })?;
-        let dn = match connection.search("the user search", search, 1).await {
-            Ok(mut found) => found.pop().filter(|dn| !dn.is_empty()),
-            Err(LdapError::TooManyEntries) => None,
-            Err(error) => return Err(error),
-        };
-        Ok((connection, dn))
+        match connection.search("the user search", search, attribute, 1).await {
+            Ok(mut found) => Ok(found.pop().filter(|entry| !entry.dn.is_empty())),
+            Err(LdapError::TooManyEntries) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the distinguished name of a user, and the names in the user's entry. Each name is
+    /// followed by its lowercase form, which groups often list instead.
+    async fn read_user(
+        &self,
+        connection: &mut Connection,
+        username: &str,
+    ) -> Result<Option<(String, Vec<String>)>, LdapError> {
+        let (mut dn, mut names) = (None::<String>, Vec::new());
+        for attribute in NameAttribute::all_in(&self.settings.users.filter) {
+            let entry = self.find_user(connection, username, &attribute.name).await?;
+            let entry = entry.filter(|entry| dn.as_ref().is_none_or(|dn| *dn == entry.dn));
+            let Some(entry) = entry else { return Ok(None) };
+            let found = entry.values.iter().filter_map(|value| attribute.user_name(value));
+            names.extend(found.flat_map(|name| [name.to_owned(), name.to_ascii_lowercase()]));
+            dn = Some(entry.dn);
+        }
+        Ok(dn.map(|dn| (dn, distinct(names))))
+    }
+
+    /// Reads the names and the groups of the user whom `entered` has found. Returns `None` if the user
+    /// has no usable primary name. A further name that also matches another entry is skipped, because
+    /// users who can edit their own entry must not obtain the groups of others.
+    async fn describe_user(
+        &self,
+        connection: &mut Connection,
+        entered: &str,
+        dn: &str,
+        candidates: Vec<String>,
+    ) -> Result<Option<LdapUser>, LdapError> {
+        if !(1..=NAMES_MAX).contains(&candidates.len()) {
+            return Ok(None);
+        }
+        let mut names = Vec::new();
+        for name in candidates {
+            let is_own = name == entered
+                || self
+                    .find_user(connection, &name, NO_ATTRIBUTE)
+                    .await?
+                    .is_some_and(|it| it.dn == dn);
+            if is_own {
+                names.push(name);
+            } else if names.is_empty() {
+                return Ok(None);
+            }
+        }
+        let groups = self.groups_of(connection, dn, &names).await?;
+        let names = distinct(names.iter().map(|name| name.to_ascii_lowercase()).collect());
+        Ok(Some(LdapUser {
+            policies: self.policies_of(dn, &groups),
+            dn: dn.to_owned(),
+            names,
+            groups,
+        }))
+    }
+
+    async fn groups_of(
+        &self,
+        connection: &mut Connection,
+        dn: &str,
+        names: &[String],
+    ) -> Result<Vec<String>, LdapError> {
+        let Some(groups) = &self.settings.groups else { return Ok(Vec::new()) };
+        let searches = if groups.filter.contains("%s") { names.len() } else { 1 };
+        let mut found = BTreeSet::new();
+        for username in names.iter().take(searches) {
+            let search = groups.encode(Placeholders { username, dn })?;
+            let entries =
+                connection.search("the group search", search, NO_ATTRIBUTE, GROUPS_MAX).await?;
+            found.extend(entries.into_iter().map(|entry| entry.dn));
+            if found.len() > usize::from(GROUPS_MAX) {
+                return Err(LdapError::TooManyEntries);
+            }
+        }
+        Ok(found.into_iter().collect())
     }
 
     fn policies_of(&self, dn: &str, groups: &[String]) -> Vec<String> {
@@ -178,8 +272,8 @@ impl LdapDirectory {
         password: &str,
     ) -> Result<Result<LdapUser, FederationError>, LdapError> {
         let _permit = self.connections.acquire().await;
-        let (mut connection, dn) = self.find_user(username).await?;
-        let Some(dn) = dn else {
+        let mut connection = self.connect().await?;
+        let Some((dn, names)) = self.read_user(&mut connection, username).await? else {
             connection.close().await;
             return Ok(Err(self.reject_unknown(username)));
         };
@@ -189,13 +283,7 @@ impl LdapDirectory {
             return Ok(Err(FederationError::LockedOut));
         }
         // The groups are read first, while the connection has the rights of the lookup account.
-        let groups = match &self.settings.groups {
-            Some(groups) => {
-                let search = groups.encode(Placeholders { username, dn: &dn })?;
-                connection.search("the group search", search, GROUPS_MAX).await?
-            }
-            None => Vec::new(),
-        };
+        let user = self.describe_user(&mut connection, username, &dn, names).await?;
         // The attempt counts as failed until the server accepts it, so that a client cannot avoid
         // the count by disconnecting.
         self.known_failures.lock().record(&dn, self.clock.monotonic());
@@ -204,7 +292,7 @@ impl LdapDirectory {
         match bound {
             Ok(()) => {
                 self.known_failures.lock().clear(&dn);
-                Ok(Ok(LdapUser { policies: self.policies_of(&dn, &groups), dn }))
+                Ok(user.ok_or_else(unusable_name))
             }
             Err(LdapError::Rejected { code, .. }) if !SERVER_FAULTS.contains(&code) => {
                 Ok(Err(FederationError::WrongPassword))
@@ -250,7 +338,9 @@ impl LdapDirectory {
             return;
         }
         let check = Box::pin(async {
-            self.find_user("quorate-health-check").await?.0.close().await;
+            let mut connection = self.connect().await?;
+            self.find_user(&mut connection, "quorate-health-check", NO_ATTRIBUTE).await?;
+            connection.close().await;
             Ok::<(), LdapError>(())
         });
         let result = timeout_at(&*self.clock, deadline_in(&*self.clock, TIMEOUT), check).await;

@@ -135,7 +135,7 @@ impl Placeholders<'_> {
     }
 
     /// Decodes the escapes in a value, and replaces its placeholders.
-    fn value(self, text: &str) -> Option<Vec<u8>> {
+    pub(super) fn value(self, text: &str) -> Option<Vec<u8>> {
         let (mut value, mut rest) = (Vec::new(), text.as_bytes());
         loop {
             rest = match rest {

@@ -5,11 +5,13 @@ mod connection;
 mod directory;
 mod failures;
 mod filter;
+mod user_names;
 
 #[cfg(test)]
 mod tests;
 
 pub use connection::{LdapConnector, LdapStream, LdapTransport};
+pub(super) use directory::LdapUser;
 pub use directory::{LdapDirectory, LdapSettings, Search};
 pub use filter::check_filter;
 

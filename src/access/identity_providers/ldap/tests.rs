@@ -9,10 +9,10 @@ use async_trait::async_trait;
 use crate::identity_providers::error::FederationError;
 use quorate_base::env::OsClock;
 
-use super::ber::{ENUMERATED, SEQUENCE, constructed, element, integer, string};
-use super::directory::normalize_dn;
+use super::ber::{ENUMERATED, SEQUENCE, SET, constructed, element, integer, string};
 use super::failures::FAILURES_MAX;
 use super::{LdapConnector, LdapDirectory, LdapSettings, LdapStream, LdapTransport, Search};
+use quorate_registry::ldap_names::normalize_dn;
 
 const BIND: u8 = 0x61;
 const SEARCH: u8 = 0x65;
@@ -25,7 +25,8 @@ pub(super) fn done(id: u16, tag: u8, code: u8) -> Vec<u8> {
 }
 
 pub(super) fn entry(id: u16, dn: &str) -> Vec<u8> {
-    constructed(SEQUENCE, &[integer(id), constructed(0x64, &[string(dn), element(SEQUENCE, &[])])])
+    let uid = constructed(SEQUENCE, &[string("uid"), element(SET, &string("ada"))]);
+    constructed(SEQUENCE, &[integer(id), constructed(0x64, &[string(dn), element(SEQUENCE, &uid)])])
 }
 
 struct Replay(Vec<u8>);
@@ -119,5 +120,5 @@ async fn a_failed_or_invalid_step_signs_nobody_in() {
 
 #[test]
 fn spaces_after_an_escaped_comma_are_significant() {
-    assert_eq!(normalize_dn("CN=Doe\\, Jo,  DC=x"), "cn=doe\\, jo,dc=x");
+    assert_eq!(normalize_dn("CN=Doe\\, Jo,  DC=x"), "cn=doe\\2c jo,dc=x");
 }

@@ -18,7 +18,7 @@ use crate::identity_providers::error::FederationError;
 use quorate_base::env::{Entropy, log};
 use quorate_network::client::encode_component;
 
-use super::discovery::Origin;
+use super::discovery::{ClientAuthentication, FlowEndpoints, Origin};
 use super::issuer::{Issuer, TokenRequest};
 use super::token::{Claims, TokenError, UnverifiedToken};
 
@@ -26,6 +26,8 @@ use super::token::{Claims, TokenError, UnverifiedToken};
 const EXCHANGES_MAX: usize = 16;
 /// Maximum number of characters of the issuer's error code that are passed on.
 const ERROR_CHARS_MAX: usize = 64;
+/// The error code of a token endpoint for a client that failed to authenticate.
+const INVALID_CLIENT: &str = "invalid_client";
 
 /// The console's registration at an issuer.
 pub struct ClientSettings {
@@ -59,6 +61,12 @@ pub struct CodeFlow {
     pub(in crate::identity_providers) issuer: Arc<Issuer>,
     pub(in crate::identity_providers) client: ClientSettings,
     exchanges: Semaphore,
+}
+
+/// The response of a token endpoint.
+struct Tokens {
+    id: String,
+    access: Option<String>,
 }
 
 fn hash(text: &str) -> String {
@@ -109,33 +117,62 @@ impl CodeFlow {
         Ok(Authorization { url: format!("{endpoint}{separator}{query}"), state, verifier })
     }
 
-    fn token_request(&self, callback: &Callback) -> TokenRequest {
-        let form = encode_form(&[
+    /// Builds a request that identifies the client exactly once. Okta rejects a request that has a
+    /// client ID in both the header and the form.
+    fn token_request(&self, callback: &Callback, method: ClientAuthentication) -> TokenRequest {
+        let mut fields = vec![
             ("grant_type", "authorization_code"),
-            ("code", &callback.code),
-            ("redirect_uri", &callback.redirect_uri),
-            ("code_verifier", &callback.verifier),
-            ("client_id", &self.client.id),
-        ]);
-        let authorization = self.client.secret.as_deref().map(|secret| {
-            let (id, secret) = (encode_component(&self.client.id), encode_component(secret));
-            format!("Basic {}", STANDARD.encode(format!("{id}:{secret}")))
-        });
-        TokenRequest { form, authorization }
+            ("code", callback.code.as_str()),
+            ("redirect_uri", callback.redirect_uri.as_str()),
+            ("code_verifier", callback.verifier.as_str()),
+        ];
+        let (id, mut authorization) = (self.client.id.as_str(), None);
+        match (self.client.secret.as_deref(), method) {
+            (None, _) => fields.push(("client_id", id)),
+            (Some(secret), ClientAuthentication::Post) => {
+                fields.extend([("client_id", id), ("client_secret", secret)]);
+            }
+            (Some(secret), ClientAuthentication::Basic) => {
+                let pair = format!("{}:{}", encode_component(id), encode_component(secret));
+                authorization = Some(format!("Basic {}", STANDARD.encode(pair)));
+            }
+        }
+        TokenRequest { form: encode_form(&fields), authorization }
     }
 
-    /// Exchanges the code for an ID token.
-    async fn exchange(&self, callback: &Callback) -> Result<String, FederationError> {
-        let _permit = self.exchanges.try_acquire().map_err(|_| FederationError::Busy)?;
-        let endpoint = self.issuer.flow().await?.token;
-        let response = self.issuer.fetcher.post(&endpoint, self.token_request(callback)).await;
+    /// Exchanges the code for tokens. An issuer can restrict a client to one method of authentication,
+    /// and discovery does not reveal which, so a rejected client tries the next method.
+    async fn exchange(
+        &self,
+        endpoints: &FlowEndpoints,
+        callback: &Callback,
+    ) -> Result<Tokens, FederationError> {
+        for method in endpoints.authentication {
+            match self.request_tokens(&endpoints.token, self.token_request(callback, *method)).await
+            {
+                Err(FederationError::CodeRejected(error)) if error == INVALID_CLIENT => {}
+                result => return result,
+            }
+        }
+        Err(FederationError::CodeRejected(INVALID_CLIENT.to_owned()))
+    }
+
+    async fn request_tokens(
+        &self,
+        endpoint: &str,
+        request: TokenRequest,
+    ) -> Result<Tokens, FederationError> {
+        let response = self.issuer.fetcher.post(endpoint, request).await;
         let (status, body) = response.map_err(|error| {
             log::warn!(endpoint, %error, "could not reach a token endpoint");
             FederationError::IssuerUnreachable
         })?;
         let document: Value = serde_json::from_slice(&body).unwrap_or_default();
         match (status, document["id_token"].as_str(), document["error"].as_str()) {
-            (StatusCode::OK, Some(token), _) => Ok(token.to_owned()),
+            (StatusCode::OK, Some(token), _) => Ok(Tokens {
+                id: token.to_owned(),
+                access: document["access_token"].as_str().map(str::to_owned),
+            }),
             (_, _, Some(error)) if !status.is_server_error() => {
                 let printable = error.chars().filter(char::is_ascii_graphic);
                 Err(FederationError::CodeRejected(printable.take(ERROR_CHARS_MAX).collect()))
@@ -147,13 +184,15 @@ impl CodeFlow {
         }
     }
 
-    /// Completes a sign-in, and returns the claims of the user's ID token.
+    /// Completes a sign-in, and returns the user's claims from the ID token and from UserInfo.
     pub(in crate::identity_providers) async fn finish(
         &self,
         callback: &Callback,
     ) -> Result<Claims, FederationError> {
-        let token = self.exchange(callback).await?;
-        let claims = self.issuer.verify(&UnverifiedToken::parse(&token)?).await?;
+        let _permit = self.exchanges.try_acquire().map_err(|_| FederationError::Busy)?;
+        let endpoints = self.issuer.flow().await?;
+        let tokens = self.exchange(&endpoints, callback).await?;
+        let mut claims = self.issuer.verify(&UnverifiedToken::parse(&tokens.id)?).await?;
         let is_for_client = claims.values("aud").contains(&self.client.id)
             && claims.values("azp").iter().all(|party| *party == self.client.id);
         if !is_for_client {
@@ -161,6 +200,15 @@ impl CodeFlow {
         }
         if claims.values("nonce") != [nonce_of(&callback.verifier)] {
             return Err(TokenError::Claim("nonce").into());
+        }
+        if let Some((endpoint, access_token)) = endpoints.user_info.zip(tokens.access) {
+            match self.issuer.user_info(&endpoint, &access_token).await {
+                Ok(info) => claims.add_user_info(info)?,
+                Err(error) => {
+                    log::warn!(endpoint, %error, "could not read claims from a UserInfo endpoint");
+                    claims.is_incomplete = true;
+                }
+            }
         }
         Ok(claims)
     }

@@ -25,6 +25,54 @@ pub struct IssuerSettings {
     pub policy_claim: Option<PolicyClaim>,
     /// Whether the console signs users in through this issuer.
     pub serves_console: bool,
+    /// The endpoint from which the console reads further claims.
+    pub user_info: UserInfoSource,
+}
+
+/// The operator's choice of a UserInfo endpoint.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub enum UserInfoSource {
+    /// The endpoint in the discovery document, if it is on a configured server.
+    #[default]
+    Discovered,
+    /// No endpoint.
+    Off,
+    /// The endpoint with this URL.
+    Url(String),
+}
+
+impl UserInfoSource {
+    /// Returns the value as it is written in the configuration.
+    pub fn as_str(&self) -> &str {
+        match self {
+            Self::Discovered => "auto",
+            Self::Off => "off",
+            Self::Url(url) => url,
+        }
+    }
+}
+
+impl TryFrom<String> for UserInfoSource {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        match text.as_str() {
+            "auto" => Ok(Self::Discovered),
+            "off" => Ok(Self::Off),
+            url if Origin::of(url).is_some() => Ok(Self::Url(text)),
+            _ => Err("expected auto, off, or an HTTP or HTTPS URL"),
+        }
+    }
+}
+
+/// The way in which a confidential client sends its secret (RFC 6749, section 2.3.1).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ClientAuthentication {
+    /// The `Authorization` header.
+    Basic,
+    /// The form in the request body.
+    Post,
 }
 
 /// The rules for sessions whose policies a claim names.
@@ -58,6 +106,8 @@ pub(super) struct Discovery {
     jwks_uri: Option<String>,
     authorization_endpoint: Option<String>,
     token_endpoint: Option<String>,
+    token_endpoint_auth_methods_supported: Option<Vec<String>>,
+    userinfo_endpoint: Option<String>,
 }
 
 /// The endpoints of the authorization code flow.
@@ -67,6 +117,10 @@ pub(super) struct FlowEndpoints {
     pub(super) authorization: String,
     /// The address at which a node exchanges a code for tokens.
     pub(super) token: String,
+    /// The methods of client authentication to try, in order. The list is never empty.
+    pub(super) authentication: &'static [ClientAuthentication],
+    /// The address at which a node reads further claims.
+    pub(super) user_info: Option<String>,
 }
 
 /// The scheme, host and port of an HTTP or HTTPS URL.
@@ -143,6 +197,33 @@ impl Discovery {
             self.authorization_endpoint.clone().filter(|url| Origin::of(url).is_some());
         let authorization =
             authorization.ok_or(DiscoveryError::Missing("authorization_endpoint"))?;
-        Ok(FlowEndpoints { authorization, token })
+        let user_info = match &issuer.user_info {
+            UserInfoSource::Discovered => self.user_info_address(issuer, &token),
+            UserInfoSource::Off => None,
+            UserInfoSource::Url(url) => Some(url.clone()),
+        };
+        Ok(FlowEndpoints { authorization, token, authentication: self.authentication(), user_info })
+    }
+
+    fn authentication(&self) -> &'static [ClientAuthentication] {
+        let listed = self.token_endpoint_auth_methods_supported.as_deref().unwrap_or_default();
+        let supports = |method: &str| listed.iter().any(|it| it == method);
+        match (supports("client_secret_basic"), supports("client_secret_post")) {
+            (true, true) => &[ClientAuthentication::Basic, ClientAuthentication::Post],
+            (false, true) => &[ClientAuthentication::Post],
+            (_, false) => &[ClientAuthentication::Basic],
+        }
+    }
+
+    /// Returns the UserInfo endpoint if it is on a configured server. If it shares a server with the
+    /// token endpoint, the node reaches it at the server of `token`, which may be an internal address.
+    fn user_info_address(&self, issuer: &IssuerSettings, token: &str) -> Option<String> {
+        let url = self.userinfo_endpoint.as_deref()?;
+        if Some(Origin::of(url)?) != self.token_endpoint.as_deref().and_then(Origin::of) {
+            return issuer.allow(url, "oidc.console_userinfo").ok();
+        }
+        let mut parts = token.parse::<Uri>().ok()?.into_parts();
+        parts.path_and_query = url.parse::<Uri>().ok()?.into_parts().path_and_query;
+        Some(Uri::from_parts(parts).ok()?.to_string())
     }
 }

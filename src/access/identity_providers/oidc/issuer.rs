@@ -15,6 +15,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use parking_lot::Mutex;
 use prometheus::{IntCounterVec, IntGaugeVec};
+use serde_json::{Map, Value};
 
 use crate::identity_providers::error::FederationError;
 use quorate_base::env::{Clock, Monotonic, log, metrics};
@@ -67,6 +68,13 @@ pub struct TokenRequest {
 pub trait Fetcher: Send + Sync + 'static {
     /// Sends a GET request, and returns the status and the body.
     async fn get(&self, url: &str) -> Result<(StatusCode, Bytes), FetchError>;
+
+    /// Sends a GET request with a user's bearer token, and returns the status and the body.
+    async fn get_as_user(
+        &self,
+        url: &str,
+        access_token: &str,
+    ) -> Result<(StatusCode, Bytes), FetchError>;
 
     /// Sends a POST request, and returns the status and the body.
     async fn post(
@@ -229,6 +237,26 @@ impl Issuer {
             }
             None => Err(TokenError::Signature.into()),
         }
+    }
+
+    /// Returns the claims from a UserInfo endpoint, which responds with JSON or with a signed token.
+    pub(super) async fn user_info(
+        &self,
+        url: &str,
+        access_token: &str,
+    ) -> Result<Map<String, Value>, FetchError> {
+        let (status, body) = self.fetcher.get_as_user(url, access_token).await?;
+        if status != StatusCode::OK {
+            return Err(FetchError(format!("the response has status {status}")));
+        }
+        let signed = || {
+            let token = UnverifiedToken::parse(std::str::from_utf8(&body).ok()?).ok()?;
+            let keys = self.current_keys().filter(|_| token.issuer() == self.settings.url)?;
+            token.signed_claims(&keys).ok()
+        };
+        serde_json::from_slice(&body).ok().or_else(signed).ok_or_else(|| {
+            FetchError("the response is neither a JSON object nor signed by the issuer".to_owned())
+        })
     }
 
     /// Returns the endpoints of the authorization code flow.

@@ -11,7 +11,7 @@ mod token;
 mod tests;
 
 pub use code_flow::{Authorization, Callback, ClientSettings, CodeFlow};
-pub use discovery::{IssuerSettings, Origin, PolicyClaim};
+pub use discovery::{IssuerSettings, Origin, PolicyClaim, UserInfoSource};
 pub(super) use issuer::verify;
 pub use issuer::{FetchError, Fetcher, Issuer, TokenRequest};
 pub(super) use token::texts;

@@ -83,6 +83,10 @@ impl Fetcher for Server {
         document.map(|it| (StatusCode::OK, it.into())).ok_or(FetchError("down".to_owned()))
     }
 
+    async fn get_as_user(&self, url: &str, _: &str) -> Result<(StatusCode, Bytes), FetchError> {
+        self.get(url).await
+    }
+
     async fn post(&self, url: &str, _: TokenRequest) -> Result<(StatusCode, Bytes), FetchError> {
         self.get(url).await
     }

@@ -3,6 +3,8 @@
 //! A token's claims are available only after its signature has been verified. The header fields
 //! that carry keys or addresses (`jwk`, `jku`, `x5c` and `x5u`) are never read.
 
+use std::collections::VecDeque;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Map, Value};
@@ -15,6 +17,8 @@ use super::keys::{ALGORITHMS, KeySet};
 const TOKEN_BYTES_MAX: usize = 20_000;
 /// Maximum length of the `sub` claim in bytes, as in OpenID Connect Core.
 const SUBJECT_BYTES_MAX: usize = 255;
+/// Maximum length of the dotted name of a claim whose members are condition keys, in bytes.
+const PATH_BYTES_MAX: usize = 256;
 /// Tolerated difference between the issuer's clock and the cluster's clock, in seconds.
 const CLOCK_SKEW_SECONDS: f64 = 60.0;
 
@@ -43,6 +47,8 @@ pub enum TokenError {
     NotYetValid,
     #[error("neither the token's 'aud' claim nor its 'azp' claim is a registered client ID")]
     Audience,
+    #[error("the issuer's UserInfo response and its ID token have different 'sub' claims")]
+    OtherSubject,
 }
 
 /// A token whose signature has not been verified.
@@ -63,6 +69,8 @@ pub(crate) struct Claims {
     pub(crate) issuer: String,
     /// The `sub` claim.
     pub(crate) subject: String,
+    /// Whether the issuer may have further claims, because its UserInfo endpoint failed.
+    pub(crate) is_incomplete: bool,
     all: Map<String, Value>,
 }
 
@@ -110,11 +118,18 @@ impl<'a> UnverifiedToken<'a> {
         self.key_id.as_deref()
     }
 
+    /// Verifies only the signature, and returns the claims.
+    pub(super) fn signed_claims(&self, keys: &KeySet) -> Result<Map<String, Value>, TokenError> {
+        match keys.verifies(self.key_id(), self.algorithm, self.message.as_bytes(), &self.signature)
+        {
+            true => Ok(self.claims.clone()),
+            false => Err(TokenError::Signature),
+        }
+    }
+
     /// Verifies the signature and the validity period.
     pub(super) fn verify(&self, keys: &KeySet, now: UnixMillis) -> Result<Claims, TokenError> {
-        if !keys.verifies(self.key_id(), self.algorithm, self.message.as_bytes(), &self.signature) {
-            return Err(TokenError::Signature);
-        }
+        let all = self.signed_claims(keys)?;
         let now = now.0 as f64 / 1_000.0;
         let time = |name: &'static str| {
             let claim = self.claims.get(name);
@@ -132,7 +147,8 @@ impl<'a> UnverifiedToken<'a> {
         Ok(Claims {
             issuer: self.issuer.clone(),
             subject: subject.ok_or(TokenError::Claim("sub"))?.to_owned(),
-            all: self.claims.clone(),
+            is_incomplete: false,
+            all,
         })
     }
 }
@@ -165,10 +181,34 @@ impl Claims {
         self.get(name).map(texts).unwrap_or_default()
     }
 
-    /// Returns the name and the values of every top-level claim that has a value.
-    pub(crate) fn top_level(&self) -> impl Iterator<Item = (&str, Vec<String>)> {
-        let claims = self.all.iter().map(|(name, value)| (name.as_str(), texts(value)));
-        claims.filter(|(_, values)| !values.is_empty())
+    /// Returns the name and the values of every claim that has a value, outermost first. The members
+    /// of an object have dotted names.
+    pub(crate) fn flattened(&self) -> Vec<(String, Vec<String>)> {
+        let mut pending: VecDeque<_> =
+            self.all.iter().map(|(name, it)| (name.clone(), it)).collect();
+        let mut found = Vec::new();
+        while let Some((path, value)) = pending.pop_front() {
+            match value.as_object().filter(|_| path.len() <= PATH_BYTES_MAX) {
+                Some(members) => {
+                    pending.extend(members.iter().map(|(name, it)| (format!("{path}.{name}"), it)));
+                }
+                None => found.push((path, texts(value))),
+            }
+        }
+        found.retain(|(_, values)| !values.is_empty());
+        found
+    }
+
+    /// Adds the claims of a UserInfo response that the ID token lacks. The response must be about
+    /// the same subject (OpenID Connect Core, section 5.3.2).
+    pub(super) fn add_user_info(&mut self, info: Map<String, Value>) -> Result<(), TokenError> {
+        if info.get("sub").map(texts).unwrap_or_default() != [self.subject.as_str()] {
+            return Err(TokenError::OtherSubject);
+        }
+        for (name, value) in info {
+            self.all.entry(name).or_insert(value);
+        }
+        Ok(())
     }
 
     /// Returns the first of the token's audiences that is a registered client ID. The authorized
