@@ -23,8 +23,11 @@ from issuer import (
     reconfigure,
     self_signed,
 )
+from prerequisites import former_binary
 from refusals import refused
-from session_probe import Condition, Probe
+from session_probe import Condition, Probe, write_outcome
+from site_pair import SitePair, eventually
+from test_upgrade import upgrade
 
 NewCluster = Callable[..., Cluster]
 SECRET = f'console_client_secret = "{CLIENT_SECRET}"'
@@ -260,3 +263,29 @@ def test_only_the_configured_self_signed_issuer_is_trusted(new_cluster: NewClust
         reconfigure(world.node.cluster, world.node.cluster.more_config)
         with refused("IDPCommunicationError"):
             world.session()
+
+
+@pytest.mark.upgrade("0e08512")
+def test_sessions_and_revocations_reach_a_site_of_an_earlier_release(new_cluster: NewCluster) -> None:
+    east, west = (new_cluster(1, binary=former_binary("0e08512")) for _ in range(2))
+    with contextlib.closing(Issuer()) as issuer, contextlib.closing(SitePair(east, west)) as sites:
+        world = World(east, issuer)
+        ada, bob = [world.session(), world.session(world.web_role)], world.session(sub="bob")
+        upgrade(sites.east)
+        world.create_policy("custom", allow("s3:*"))
+        ada += [world.session(policy="custom"), world.chain(world.session())]
+        client(sites.west, "s3", world.account.key).create_bucket(Bucket="in-west")
+
+        def in_west(*keys: Key) -> set[str]:
+            return {write_outcome(client(sites.west, "s3", key), "in-west") for key in keys}
+
+        eventually(lambda: in_west(*ada, bob) == {"ok"}, "the earlier release accepts the sessions")
+        assert {world.write(key) for key in ada} == {"ok"}
+
+        world.revoke("--person", "ada")
+
+        assert ({world.write(key) for key in ada}, world.write(bob)) == ({"InvalidToken"}, "ok")
+        eventually(lambda: in_west(*ada) == {"InvalidToken"}, "the earlier release rejects the sessions")
+        upgrade(sites.west)
+        eventually(lambda: in_west(bob) == {"ok"}, "the upgraded site accepts other people")
+        assert in_west(*ada) == {"InvalidToken"}
