@@ -91,10 +91,13 @@ fn forwarded_request(request: Request, prefix: &str) -> Result<Request, ConsoleE
     *forwarded.uri_mut() =
         uri.ok_or_else(|| ConsoleError::PathNotFound(parts.uri.path().to_owned()))?;
     *forwarded.method_mut() = parts.method;
-    // Copy only this extension, because the next router would mistake this router's path parameters
+    // Copy only these extensions, because the next router would mistake this router's path parameters
     // for its own.
     if let Some(caller) = parts.extensions.get::<quorate_network::http::Caller>() {
         forwarded.extensions_mut().insert(*caller);
+    }
+    if let Some(version) = parts.extensions.get::<quorate_network::http::TlsVersion>() {
+        forwarded.extensions_mut().insert(*version);
     }
     let headers = forwarded.headers_mut();
     for (name, value) in parts.headers.iter().filter(|(name, _)| is_forwarded(name)) {

@@ -11,7 +11,7 @@ use http::{HeaderMap, HeaderValue, StatusCode, header};
 
 use quorate_access::audit::{self, Api, Recorder};
 use quorate_base::types::ExponentialBackoff;
-use quorate_network::http::Caller;
+use quorate_network::http::{Caller, TlsVersion};
 use quorate_network::signature::dates;
 use quorate_registry::BucketName;
 
@@ -34,6 +34,7 @@ pub(super) struct S3Reader {
     session: String,
     bucket: BucketName,
     caller: Option<Caller>,
+    tls_version: Option<TlsVersion>,
     headers: HeaderMap,
     recorder: Option<Recorder>,
 }
@@ -56,6 +57,7 @@ impl S3Reader {
             session: token(&request.headers).ok_or(ConsoleError::NoSession)?.to_owned(),
             bucket: bucket.parse().map_err(|_| ConsoleError::NoBucket(bucket))?,
             caller: request.extensions.get::<Caller>().copied(),
+            tls_version: request.extensions.get::<TlsVersion>().copied(),
             headers,
             recorder: request.extensions.get::<Recorder>().cloned(),
         })
@@ -105,6 +107,9 @@ impl S3Reader {
         *request.headers_mut() = self.headers.clone();
         if let Some(caller) = self.caller {
             request.extensions_mut().insert(caller);
+        }
+        if let Some(version) = self.tls_version {
+            request.extensions_mut().insert(version);
         }
         let request = state.signer(&credential).sign(request, state.config.clock.wall());
         let request = request.map_err(|_| invalid())?;

@@ -29,6 +29,7 @@ use super::request_limiter::RequestLimiter;
 use super::responses::{ResponseTracker, serve_stream};
 use super::stall::StallGuard;
 use super::tls::Tls;
+use super::tls_version::TlsVersion;
 
 /// Executor that runs the internal tasks of HTTP/2 on the injected [`Tasks`].
 #[derive(Clone)]
@@ -97,11 +98,14 @@ impl Connection {
         let guarded = StallGuard::new(stream, Arc::clone(&clock), self.limits.write_stall_max);
         let stopping = self.stopping.clone();
         let ended = match tls {
-            None => self.serve_http(guarded, caller, service).await,
+            None => self.serve_http(guarded, (caller, None), service).await,
             Some(tls) => {
                 let deadline = clock.monotonic() + self.limits.header_timeout;
                 match timeout_at(&*clock, deadline, tls.acceptor().accept(guarded)).await {
-                    Some(Ok(encrypted)) => self.serve_http(encrypted, caller, service).await,
+                    Some(Ok(encrypted)) => {
+                        let version = encrypted.get_ref().1.protocol_version();
+                        self.serve_http(encrypted, (caller, version), service).await
+                    }
                     Some(Err(error)) => {
                         log::debug!(%error, "TLS handshake failed");
                         ConnectionEnd::Aborted
@@ -122,7 +126,12 @@ impl Connection {
         }
     }
 
-    async fn serve_http<T, S, F>(self, stream: T, caller: Caller, service: S) -> ConnectionEnd
+    async fn serve_http<T, S, F>(
+        self,
+        stream: T,
+        (caller, tls_version): (Caller, Option<TlsVersion>),
+        service: S,
+    ) -> ConnectionEnd
     where
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
         S: Fn(Request<Body>) -> F + Clone + Send + Sync + 'static,
@@ -138,6 +147,9 @@ impl Connection {
         let clock = Arc::clone(&self.environment.clock);
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(caller);
+            if let Some(version) = tls_version {
+                request.extensions_mut().insert(version);
+            }
             seen.send_replace(true);
             let rejection = validate_headers(&request, header_bytes_max);
             let slot_class = requests.class_of(&request);

@@ -36,6 +36,7 @@ mod request_limiter;
 mod responses;
 mod stall;
 mod tls;
+mod tls_version;
 
 #[cfg(test)]
 mod tests;
@@ -47,3 +48,4 @@ pub use listener::{Environment, ListenError, Listener, Server, router};
 pub use proxies::Proxies;
 pub use request_limiter::LongLived;
 pub use tls::{Tls, TlsError};
+pub use tls_version::{TlsVersion, parse_tls_version, tls_version_number};

@@ -9,9 +9,11 @@ use http::{HeaderMap, Request};
 use quorate_base::types::Network;
 
 use super::connection::Caller;
+use super::tls_version::{TlsVersion, parse_tls_version};
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
 const FORWARDED_PROTO: &str = "x-forwarded-proto";
+const FORWARDED_TLS_VERSION: &str = "x-forwarded-tls-version";
 
 /// The networks of the trusted proxies. `X-Forwarded-*` headers from any other peer are ignored,
 /// because a client can forge them.
@@ -36,6 +38,9 @@ impl Proxies {
             if let Some(caller) = request.extensions().get::<Caller>().copied() {
                 let client = proxies.client(caller, request.headers());
                 request.extensions_mut().insert(client);
+                if client != caller {
+                    adopt_tls_version(&mut request, client);
+                }
             }
             service(request)
         }
@@ -66,6 +71,16 @@ impl Proxies {
     fn is_trusted(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         self.0.iter().any(|network| network.has(address))
+    }
+}
+
+/// Replaces the TLS version of the proxy's connection with the one that the proxy reports.
+fn adopt_tls_version(request: &mut Request<Body>, client: Caller) {
+    let reported = request.headers().get(FORWARDED_TLS_VERSION).filter(|_| client.encrypted);
+    let version = reported.and_then(|value| parse_tls_version(value.to_str().ok()?));
+    request.extensions_mut().remove::<TlsVersion>();
+    if let Some(version) = version {
+        request.extensions_mut().insert(version);
     }
 }
 

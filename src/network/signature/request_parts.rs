@@ -2,6 +2,7 @@
 //! parsed once per request.
 
 use http::{HeaderMap, Method, header, request::Parts};
+use rustls::ProtocolVersion as TlsVersion;
 
 use super::error::{AuthCode, AuthError};
 use super::percent;
@@ -53,6 +54,8 @@ pub struct RequestParts {
     /// The bucket in the host name, if the frontend supports virtual-hosted-style requests.
     /// Signature Version 2 signs it as a prefix of the path.
     pub host_bucket: Option<String>,
+    /// The TLS version of the client's connection, if it is known.
+    pub tls_version: Option<TlsVersion>,
 }
 
 impl RequestParts {
@@ -71,7 +74,16 @@ impl RequestParts {
         let path = percent::decode(parts.uri.path())?;
         let query = Query::parse(parts.uri.query().unwrap_or_default())?;
         let host_bucket = bucket_of_host(&host);
-        Ok(Self { method: parts.method, path, query, headers: parts.headers, host, host_bucket })
+        let tls_version = parts.extensions.get::<TlsVersion>().copied();
+        Ok(Self {
+            method: parts.method,
+            path,
+            query,
+            headers: parts.headers,
+            host,
+            host_bucket,
+            tls_version,
+        })
     }
 
     /// Returns whether the header is present with a non-empty value.

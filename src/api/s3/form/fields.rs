@@ -161,6 +161,7 @@ impl Form {
             headers,
             host: post.host.clone(),
             host_bucket: post.host_bucket.clone(),
+            tls_version: post.tls_version,
         };
         let (bucket, key) = (post.bucket.clone(), Some(key.to_owned()));
         Ok(Request { base, bucket, key, form: Some(self.signature()) })

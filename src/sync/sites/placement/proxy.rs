@@ -28,7 +28,7 @@ use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{log, metrics};
 use quorate_cluster::tables::Outcome;
 use quorate_network::client::outbound::{StallTimeout, boxed_body};
-use quorate_network::http::Caller;
+use quorate_network::http::{Caller, TlsVersion, parse_tls_version, tls_version_number};
 
 use super::replication::REPLICA_PATH;
 use super::routing::RoutedRequest;
@@ -97,6 +97,8 @@ struct Envelope {
     headers: Vec<(String, Bytes)>,
     address: Option<String>,
     is_encrypted: bool,
+    #[serde(default)]
+    tls_version: Option<String>,
 }
 
 /// A request of another site to the data plane.
@@ -115,6 +117,11 @@ fn is_site_header(name: &HeaderName) -> bool {
 fn wrap(request: &mut Request<Body>, api: ClientApi, forwarded: Forwarded) -> Option<()> {
     let uri = std::mem::replace(request.uri_mut(), Uri::from_static(PROXY_PATH));
     let caller = request.extensions().get::<Caller>().copied();
+    let tls_version = request
+        .extensions()
+        .get::<TlsVersion>()
+        .and_then(|it| tls_version_number(*it))
+        .map(str::to_owned);
     request.extensions_mut().clear();
     let mut moved = Vec::new();
     let headers = request.headers_mut();
@@ -138,6 +145,7 @@ fn wrap(request: &mut Request<Body>, api: ClientApi, forwarded: Forwarded) -> Op
         headers: moved,
         address: caller.and_then(|it| it.address).map(|address| address.to_string()),
         is_encrypted: caller.is_some_and(|it| it.encrypted),
+        tls_version,
     };
     let encoded = STANDARD.encode(encode_message(&envelope).ok()?);
     headers.insert(ENVELOPE_HEADER, HeaderValue::try_from(encoded).ok()?);
@@ -159,6 +167,10 @@ fn unwrap(request: &mut Request<Body>, sender: String) -> Option<ClientApi> {
     *request.uri_mut() = envelope.target.parse().ok()?;
     let address = envelope.address.and_then(|address| address.parse().ok());
     request.extensions_mut().insert(Caller { address, encrypted: envelope.is_encrypted });
+    request.extensions_mut().remove::<TlsVersion>();
+    if let Some(version) = envelope.tls_version.as_deref().and_then(parse_tls_version) {
+        request.extensions_mut().insert(version);
+    }
     request.extensions_mut().insert(Arc::new(Forwarded { sender, ..envelope.forwarded }));
     Some(envelope.api)
 }
