@@ -332,13 +332,19 @@ pub(crate) fn differing_header(
 ///
 /// # Errors
 /// Returns `InvalidRequest` if the customer-provided key is missing, wrong, or sent for an object
-/// that does not use SSE-C.
+/// that does not use SSE-C. Returns `InvalidArgument` for an anonymous read of an SSE-KMS object.
 pub(crate) async fn unwrap_key(
     call: &Call,
     (permit, key): (&Permit, &Key),
     encryption: &mut Option<Box<Encryption>>,
     customer_key: &CustomerKeyHeaders,
 ) -> Result<(), S3Error> {
+    // In AWS, a reader also needs a permission on the KMS key, which no anonymous caller has.
+    if call.caller.principal().is_none() && encryption.as_deref().and_then(kms_key).is_some() {
+        let message = "Requests specifying Server Side Encryption with AWS KMS managed keys require \
+                       AWS Signature Version 4.";
+        return Err(S3Error::argument("Authorization", "null", message));
+    }
     let customer_key = customer_key.parse(&call.request)?;
     let bucket = permit.bucket_for_lookup();
     Ok(call.catalog().open_key(bucket, key, encryption, customer_key.as_ref()).await?)
