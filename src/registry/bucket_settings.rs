@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_base::types::BucketId;
-use quorate_cluster::membership::facts::POLICY_ACTIONS_REVISION;
+use quorate_cluster::membership::facts::{POLICY_ACTIONS_REVISION, SITE_MERGE_REVISION};
 use quorate_cluster::tables::{Level, Outcome, TableId};
 
 use super::changes::RegistryRequest;
@@ -70,6 +70,12 @@ impl Registry {
         {
             self.require_revision_5_actions()?;
         }
+        if let SettingsChange::Policy(Some(policy)) | SettingsChange::PolicyAsGiven(policy, _) =
+            &change
+            && policy.has_revision_6_keys()
+        {
+            self.require_revision_6_keys()?;
+        }
         if let SettingsChange::RateLimits(limits) = &change {
             self.check_rate_limits(*limits)?;
         }
@@ -105,6 +111,12 @@ impl Registry {
     pub(crate) fn require_revision_5_actions(&self) -> Result<(), RegistryError> {
         let feature = "policy actions for annotations or the default storage class";
         self.require_revision(POLICY_ACTIONS_REVISION, feature)
+    }
+
+    /// Rejects the condition keys of feature revision 6 until every member knows them.
+    pub(crate) fn require_revision_6_keys(&self) -> Result<(), RegistryError> {
+        let feature = "the condition keys s3:TlsVersion, s3:LocationConstraint and aws:groups";
+        self.require_revision(SITE_MERGE_REVISION, feature)
     }
 
     fn require_revision(&self, revision: u32, feature: &str) -> Result<(), RegistryError> {

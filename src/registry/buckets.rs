@@ -1,6 +1,7 @@
 //! Bucket creation, and bucket changes that must fence writes in flight.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -20,7 +21,7 @@ use super::records::{
 use super::replicated_tables::{MissedMembers, Propagation};
 use super::rows::{BucketRow, BucketState};
 use super::service::Registry;
-use super::settings::{BucketSettings, Placement};
+use super::settings::{BucketSettings, Ownership, Placement, PublicAccessBlock};
 use super::subscriptions::check_subscriptions;
 
 /// Default replication factor of a bucket.
@@ -111,6 +112,26 @@ impl CreateBucket {
 }
 
 impl Registry {
+    /// Disables ACLs and blocks public access in the buckets that this node creates from now on.
+    #[doc(hidden)]
+    pub fn create_private_buckets(&self) {
+        self.private_buckets.store(true, Ordering::Relaxed);
+    }
+
+    /// Fills in the access settings that a request for a new bucket left open.
+    #[doc(hidden)]
+    pub fn apply_bucket_defaults(&self, settings: &mut BucketSettings) {
+        if self.private_buckets.load(Ordering::Relaxed) {
+            settings.ownership.get_or_insert(Ownership::BucketOwnerEnforced);
+            settings.public_access.get_or_insert(PublicAccessBlock {
+                block_public_acls: true,
+                ignore_public_acls: true,
+                block_public_policy: true,
+                restrict_public_buckets: true,
+            });
+        }
+    }
+
     /// Creates a bucket. When this returns, the bucket is committed and stored on every member that
     /// responded.
     ///
@@ -120,8 +141,9 @@ impl Registry {
     /// `strong`. Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn create_bucket(
         &self,
-        params: CreateBucket,
+        mut params: CreateBucket,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
+        self.apply_bucket_defaults(Arc::make_mut(&mut params.settings));
         let name = params.name.clone();
         self.change(RegistryRequest::CreateBucket(params)).await?;
         self.bucket(name.as_str()).ok_or_else(|| RegistryError::Unavailable {

@@ -1,5 +1,6 @@
 //! The registry service and its lookups, which are served from this node's replica.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -30,6 +31,8 @@ pub struct Registry {
     /// components, so the field is set later by [`Registry::rely_on`].
     pub(super) repair: Arc<OnceLock<Weak<Repair>>>,
     pub(super) scope: WriteScope,
+    /// Whether new buckets have ACLs disabled and public access blocked.
+    pub(super) private_buckets: Arc<AtomicBool>,
 }
 
 impl Registry {
@@ -55,8 +58,18 @@ impl Registry {
     ) -> Result<Self, ReplicationError> {
         let meta = Arc::clone(coordinator.replica().rows().meta());
         let freshness = Freshness::open(meta, max_staleness)?;
-        let (row_locks, summaries, repair, scope) = <_>::default();
-        Ok(Self { coordinator, cache, freshness, row_locks, summaries, contents, repair, scope })
+        let (row_locks, summaries, repair, scope, private_buckets) = <_>::default();
+        Ok(Self {
+            coordinator,
+            cache,
+            freshness,
+            row_locks,
+            summaries,
+            contents,
+            repair,
+            scope,
+            private_buckets,
+        })
     }
 
     /// Connects the repair service, which reports whether replicas were verified in sync. Only the

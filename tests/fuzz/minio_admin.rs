@@ -4,6 +4,7 @@ use super::encryption::{Header, Suite};
 use super::policy_translation::parse_policy;
 use quorate_base::env::OsEntropy;
 use quorate_fuzz::Target;
+use quorate_registry::settings::policy::IdentityPolicy;
 
 const POLICIES: [&str; 2] = [
     r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":["admin:*"]},
@@ -41,6 +42,8 @@ fn policies() {
         };
         // A client that stores the text of `mc admin policy info` again must not change the policy.
         assert_eq!(parse_policy(policy.text()).unwrap(), policy);
-        format!("{} IAM actions", policy.text().matches("iam:").count())
+        let stored = serde_json::to_string(&policy).unwrap();
+        assert_eq!(serde_json::from_str::<IdentityPolicy>(&stored).unwrap(), policy);
+        format!("{} IAM actions", stored.matches("iam:").count())
     });
 }

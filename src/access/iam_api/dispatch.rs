@@ -34,7 +34,8 @@ pub(super) async fn run(
     };
     let principal = authenticate(state, operation, request)?;
     request.params.check_supported(operation.parameters)?;
-    let context = CallContext::new(state.config.clock.wall(), request.peer);
+    let context =
+        CallContext::new(state.config.clock.wall(), request.peer).with_request(&request.parts);
     let call = Call { params: &request.params, principal: &principal, context };
     let result = match handler {
         Signed::Sts(run) => run(registry, &call),

@@ -251,7 +251,9 @@ fn find_key(
     id: &str,
 ) -> Result<Arc<AccessKey>, ApiError> {
     let key = account.key(id).ok().filter(|key| !is_user_key(account, key)).ok_or_else(|| {
-        ApiError::new(Code::NoSuchAccessKey, "The specified service account is not found")
+        let message = "The specified service account is not found (Specified service account does \
+                       not exist)";
+        ApiError::new(Code::NoSuchAccessKey, message)
     })?;
     require(call, account, action, key.user.as_deref())?;
     Ok(Arc::clone(key))

@@ -78,8 +78,12 @@ impl Call<'_> {
     }
 
     fn denied(&self, action: &str, resource: &str) -> ApiError {
+        // Programs that were written for MinIO compare the message.
+        if self.principal.has_minio_policies() {
+            return ApiError::new(Code::AccessDenied, "Access Denied.");
+        }
         let caller = self.principal.arn();
-        let message = format!("Access Denied: {caller} may not perform iam:{action} on {resource}");
+        let message = format!("Access Denied. {caller} may not perform iam:{action} on {resource}");
         ApiError::new(Code::AccessDenied, message)
     }
 

@@ -12,6 +12,7 @@ use quorate_registry::identities::{
 use quorate_registry::settings::policy::IdentityPolicy;
 
 use super::error::{ApiError, Code};
+use super::policies::to_json;
 
 /// The status of a user, a group or an access key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,9 +51,15 @@ pub(super) fn find<'a>(
     name: &str,
 ) -> Result<&'a Arc<Identity>, ApiError> {
     let code = if kind == IdentityKind::Group { Code::NoSuchGroup } else { Code::NoSuchUser };
-    account
-        .identity(kind, name)
-        .map_err(|_| ApiError::new(code, format!("The specified {} does not exist", kind.noun())))
+    account.identity(kind, name).map_err(|_| {
+        ApiError::new(
+            code,
+            format!(
+                "The specified {0} does not exist. (Specified {0} does not exist)",
+                kind.noun()
+            ),
+        )
+    })
 }
 
 /// Returns a managed policy, or the error that MinIO clients expect for a missing one.
@@ -61,7 +68,8 @@ pub(super) fn find_policy<'a>(
     name: &str,
 ) -> Result<&'a Arc<ManagedPolicy>, ApiError> {
     account.policy_by_name(name).map_err(|_| {
-        ApiError::new(Code::NoSuchPolicy, format!("the policy {name:?} does not exist"))
+        let message = "The canned policy does not exist. (Specified canned policy does not exist)";
+        ApiError::new(Code::NoSuchPolicy, message)
     })
 }
 
@@ -162,7 +170,11 @@ pub fn put_policy(
     }
     if let Ok(existing) = edit.policy_by_name(name) {
         check_case("policy", &existing.name, name)?;
-        if existing.document() == document {
+        let is_same = match existing.is_builtin {
+            true => to_json(&existing.document())? == to_json(&document)?,
+            false => existing.document() == document,
+        };
+        if is_same {
             return Ok(());
         }
         // The holders would keep the built-in policy, although its name would show the new one.
@@ -184,6 +196,6 @@ pub fn attach(
     holder: &str,
     policy: &str,
 ) -> Result<(), ApiError> {
-    let reference = find_policy(edit, policy)?.reference();
+    let reference = edit.policy_by_name(policy)?.reference();
     Ok(edit.attach_policy(kind, holder, &reference)?)
 }

@@ -81,7 +81,8 @@ fn remove_members(
 fn delete(call: &Call<'_>, edit: &mut AccountEdit<'_>, name: &str) -> Result<(), ApiError> {
     call.target(edit, Group, name).require("DeleteGroup")?;
     if edit.members(find(edit, Group, name)?).next().is_some() {
-        let message = format!("the group '{name}' is not empty; remove its members first");
+        let message = "The specified group is not empty - cannot remove it. (Specified group is not \
+                       empty - cannot remove it)";
         return Err(ApiError::new(Code::GroupNotEmpty, message));
     }
     Ok(edit.delete_identity_and_dependents(Group, name)?)

@@ -176,7 +176,8 @@ pub(super) async fn associate(call: &Call<'_>, direction: Direction) -> Result<V
         }
         if changed.is_empty() {
             // `mc` treats this code as a success, and older init scripts search for this text.
-            let message = "The specified policy change is already in effect";
+            let message = "The specified policy change is already in effect. (Specified policy \
+                           update has no net effect)";
             return Err(ApiError::new(Code::NoChange, message));
         }
         let field = match direction {

@@ -35,11 +35,20 @@ const DEFINITIONS: [(&str, &str, &[&str]); 11] = [
     ("writeonly", "Allows uploading objects.", &["s3:PutObject"]),
 ];
 
+/// The built-in policies in MinIO's dialect.
+const MINIO_NAMES: [&str; 4] = ["consoleAdmin", "readonly", "readwrite", "writeonly"];
+
 static POLICIES: LazyLock<Vec<Arc<ManagedPolicy>>> = LazyLock::new(|| {
     let build = |(name, description, actions): (&str, &str, &[&str])| {
-        let statement = json!({"Effect": "Allow", "Action": actions, "Resource": ["*"]});
+        let is_minio = MINIO_NAMES.contains(&name);
+        let resource = if is_minio && !actions.contains(&"*") { "arn:aws:s3:::*" } else { "*" };
+        let statement = json!({"Effect": "Allow", "Action": actions, "Resource": [resource]});
         let text = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
-        let (created, document) = (UnixMillis(0), IdentityPolicy::from_valid(text));
+        let document = match is_minio {
+            true => IdentityPolicy::from_valid_minio(&text),
+            false => IdentityPolicy::from_valid(text),
+        };
+        let created = UnixMillis(0);
         Arc::new(ManagedPolicy {
             id: format!("ANPA{:X<17}", name.to_ascii_uppercase()),
             name: name.to_owned(),

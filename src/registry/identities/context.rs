@@ -3,13 +3,17 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use crate::settings::policy::{ConditionContext, ConditionKey};
+use crate::settings::policy::{AccountNumber, ConditionContext, ConditionKey, TLS_VERSION_KEY};
 use quorate_base::env::UnixMillis;
-use quorate_network::http::Caller as Peer;
-use quorate_network::signature::dates;
+use quorate_network::http::{Caller as Peer, tls_version_number};
+use quorate_network::signature::{RequestParts, dates};
 
 use super::account::TagMap;
 use super::principal::Principal;
+
+const RESOURCE_ACCOUNT: &str = "aws:resourceaccount";
+/// The length above which a header counts as unknown, because comparing it would be expensive.
+const HEADER_BYTES_MAX: usize = 4 << 10;
 
 /// The properties of a call that policy conditions can test.
 #[derive(Clone, Debug)]
@@ -17,7 +21,8 @@ pub struct CallContext {
     now: UnixMillis,
     source_ip: Option<IpAddr>,
     is_encrypted: bool,
-    /// The values of [`ConditionKey::Named`] keys, and of query parameters under `s3:NAME`.
+    /// The values of [`ConditionKey::Named`] keys, of query parameters under `s3:NAME`, and of
+    /// headers.
     named: BTreeMap<String, Vec<String>>,
 }
 
@@ -40,6 +45,24 @@ impl CallContext {
     pub fn with(mut self, key: &str, value: impl Into<String>) -> Self {
         self.named.entry(key.to_ascii_lowercase()).or_default().push(value.into());
         self
+    }
+
+    /// Adds `aws:Referer`, `aws:UserAgent` and `s3:TlsVersion`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_request(self, request: &RequestParts) -> Self {
+        let headers = ["referer", "user-agent"].map(|name| (name, request.header(name)));
+        let version = (TLS_VERSION_KEY, request.tls_version.and_then(tls_version_number));
+        let present = headers.into_iter().chain([version]).filter_map(|(key, it)| Some((key, it?)));
+        present.fold(self, |context, (key, value)| context.with(key, value))
+    }
+
+    /// Sets `aws:ResourceAccount`, which is otherwise the account of the caller.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_resource_account(self, owner: &str) -> Self {
+        self.with(RESOURCE_ACCOUNT, owner)
+            .with(RESOURCE_ACCOUNT, AccountNumber::of(owner).to_string())
     }
 
     /// Adds the tags that the call sets, as `aws:RequestTag/KEY` and `aws:TagKeys`.
@@ -71,7 +94,15 @@ impl ConditionContext for CallContext {
             ConditionKey::SourceIp => self.source_ip.iter().map(ToString::to_string).collect(),
             ConditionKey::SecureTransport => vec![self.is_encrypted.to_string()],
             ConditionKey::IsAwsService => vec![false.to_string()],
+            // A proxy terminated TLS and did not report the version.
+            ConditionKey::Named(name) if name == TLS_VERSION_KEY && self.is_encrypted => {
+                self.named.get(name)?.clone()
+            }
             ConditionKey::Named(name) => named(name),
+            ConditionKey::Header(name) => {
+                Some(named(name)).filter(|it| it.iter().all(|it| it.len() <= HEADER_BYTES_MAX))?
+            }
+            ConditionKey::ResourceAccount => named(RESOURCE_ACCOUNT),
             ConditionKey::Parameter(name) => named(&format!("s3:{name}")),
             _ => Vec::new(),
         })
@@ -86,6 +117,13 @@ pub(super) struct PrincipalCall<'a> {
 
 impl ConditionContext for PrincipalCall<'_> {
     fn values(&self, key: &ConditionKey) -> Option<Vec<String>> {
+        if self.principal.has_unknown_value(key) {
+            return None;
+        }
+        if *key == ConditionKey::ResourceAccount && !self.call.named.contains_key(RESOURCE_ACCOUNT)
+        {
+            return Some(self.principal.condition_values(&ConditionKey::PrincipalAccount));
+        }
         let own = self.principal.condition_values(key);
         if own.is_empty() { self.call.values(key) } else { Some(own) }
     }

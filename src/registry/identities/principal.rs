@@ -7,6 +7,9 @@
 //! 2. A root key has no policies, and has all rights of its account.
 //! 3. A deny in a policy of the user, its groups or the role wins, and then an allow.
 
+mod decision;
+mod minio_facts;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -16,7 +19,6 @@ use crate::settings::policy::{
     PolicyQuery, Requester, ResourceDecision,
 };
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_network::signature::{SigningCredential, dates};
 
 use super::account::{AccessKey, Account, Identity};
@@ -263,6 +265,13 @@ impl Principal {
         }
     }
 
+    /// Returns a user under each of its former names, for which a `Deny` still applies.
+    #[doc(hidden)]
+    pub fn former_requesters(&self) -> impl Iterator<Item = Requester<'_>> {
+        let names = self.identity().into_iter().flat_map(|user| &user.former_names);
+        names.filter_map(move |name| Some(Requester::User { root: self.requester().root()?, name }))
+    }
+
     /// Works like [`Principal::condition_values`] for the bucket policy of another account. Such a policy
     /// may treat the caller's account as one party. An account chooses the names of its users, so it
     /// must not gain access or escape a deny by creating one.
@@ -317,7 +326,7 @@ impl Principal {
             if name == "aws:tokenissuetime" {
                 return vec![dates::iso(session.issued)];
             }
-            if let Some(values) = session.values.get(name) {
+            if let Some(values) = session.value(name) {
                 return values.clone();
             }
         }
@@ -326,31 +335,6 @@ impl Principal {
         tags.filter(|(it, _)| it.eq_ignore_ascii_case(key))
             .map(|(_, value)| value.clone())
             .collect()
-    }
-
-    /// Returns the decision of the principal's own policies. `Silent` means that the policy of the
-    /// resource may still allow the request.
-    #[must_use]
-    pub fn decide(&self, query: &PolicyQuery<'_>) -> PolicyDecision {
-        let allows = |policy: &IdentityPolicy| policy.evaluate(query) == PolicyDecision::Allowed;
-        if self.has_too_many_policies()
-            || (!self.boundaries.iter().all(allows) && !is_planted(Mutation::IgnoreSessionPolicy))
-        {
-            return PolicyDecision::Denied;
-        }
-        if self.kind() == PrincipalKind::Root || is_planted(Mutation::UserActsAsAccount) {
-            return PolicyDecision::Allowed;
-        }
-        let mut decision = PolicyDecision::Silent;
-        for policy in &self.policies {
-            match policy.evaluate(query) {
-                PolicyDecision::Denied if is_planted(Mutation::IgnoreIdentityDeny) => {}
-                PolicyDecision::Denied => return PolicyDecision::Denied,
-                PolicyDecision::Allowed => decision = PolicyDecision::Allowed,
-                PolicyDecision::Silent => {}
-            }
-        }
-        decision
     }
 
     /// Returns whether evaluating the policies would take too long. The size is checked first, because
@@ -388,8 +372,14 @@ impl Principal {
         call: &CallContext,
     ) -> bool {
         let Some(settings) = role.role.as_ref().filter(|_| !role.is_disabled) else { return false };
+        let call = &call.clone().with_resource_account(&account.owner().0);
         let (arn, facts) = (account.identity_arn(role), PrincipalCall { principal: self, call });
         let query = self.query(action, &arn, &facts);
+        let is_denied =
+            |requester| settings.trust.denies_by_name(&PolicyQuery { requester, ..query });
+        if self.former_requesters().any(is_denied) {
+            return false;
+        }
         match (self.decide(&query), settings.trust.evaluate(&query)) {
             (PolicyDecision::Denied, _)
             | (_, ResourceDecision::Denied | ResourceDecision::Silent) => false,

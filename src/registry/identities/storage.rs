@@ -11,6 +11,8 @@
 //!   identities are rejected, and the row is never overwritten. An operator can delete a row that cannot
 //!   be decrypted.
 
+mod older_releases;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -215,7 +217,19 @@ impl Registry {
         {
             return Err(error.into());
         }
-        let text = encode(&edit.account, entropy.next_id())?;
+        let may_be_older = self.may_have_older_readers();
+        if may_be_older {
+            self.check_for_older_readers(
+                &root,
+                &self.cache.open_account(owner, existing)?,
+                &edit.account,
+            )?;
+        }
+        let mut text = encode(&edit.account, entropy.next_id())?;
+        if text.len() > ACCOUNT_BYTES_MAX && !may_be_older {
+            edit.account.drop_fallbacks();
+            text = encode(&edit.account, entropy.next_id())?;
+        }
         // Disabling a key or revoking a session adds a few bytes, and must work in a full account.
         let is_small =
             existing.is_some_and(|row| text.len() <= row.sealed_secret.len() + SMALL_CHANGE_BYTES);

@@ -11,11 +11,13 @@ use crate::s3::request::Request;
 use crate::s3::request::router::{self, Route};
 use quorate_base::env::UnixMillis;
 use quorate_catalog::{ObjectLock, VersionId};
-use quorate_network::http::Caller as Peer;
+use quorate_network::http::{Caller as Peer, tls_version_number};
 use quorate_registry::OwnerId;
 use quorate_registry::settings::Tags;
 use quorate_registry::settings::lifecycle::DAY;
-use quorate_registry::settings::policy::{AccountNumber, ConditionContext, ConditionKey};
+use quorate_registry::settings::policy::{
+    AccountNumber, ConditionContext, ConditionKey, TLS_VERSION_KEY,
+};
 
 use super::caller::Caller;
 use super::upload_creation::{POLICY_HEADERS, UploadCreation};
@@ -88,6 +90,36 @@ pub(super) struct ConditionKeyValues<'a> {
 }
 
 impl ConditionKeyValues<'_> {
+    fn source_ip(&self) -> Option<String> {
+        // A dual-stack listener reports IPv4 clients as IPv4-mapped IPv6 addresses.
+        Some(self.attributes.peer?.address?.ip().to_canonical().to_string())
+    }
+
+    /// Returns the TLS version, or `None` if a proxy terminated TLS and did not report it.
+    fn tls_version(&self) -> Option<Vec<String>> {
+        match self.attributes.request.tls_version {
+            None if self.attributes.peer.is_some_and(|peer| peer.encrypted) => None,
+            version => known_values(version.and_then(tls_version_number)),
+        }
+    }
+
+    /// Returns the tags that MinIO compares with every condition on tags. They are those of the object
+    /// in some operations, and those of the request in all others.
+    fn minio_tags(&self) -> Option<Tags> {
+        let uses_object = matches!(
+            router::route(&self.attributes.request),
+            Route::GetObject
+                | Route::HeadObject
+                | Route::GetObjectTagging
+                | Route::DeleteObjectTagging
+        );
+        match self.object_view {
+            ObjectView::Unread if uses_object => None,
+            ObjectView::Tags(tags) if uses_object => Some(tags.clone()),
+            _ => self.attributes.tags.clone(),
+        }
+    }
+
     /// Returns the tags of the new object, or `None` if they are not known yet.
     fn new_tags(&self) -> Option<&Tags> {
         match self.upload {
@@ -166,14 +198,15 @@ impl ConditionContext for ConditionKeyValues<'_> {
         match condition_key {
             ConditionKey::CurrentTime => one(dates::iso(*now)),
             ConditionKey::EpochTime => one(dates::seconds(*now).to_string()),
-            ConditionKey::SourceIp => {
-                let address = peer.and_then(|peer| peer.address);
-                // A dual-stack listener reports IPv4 clients as IPv4-mapped IPv6 addresses.
-                let address = address.map(|address| address.ip().to_canonical().to_string());
-                Some(address.into_iter().collect())
-            }
+            ConditionKey::SourceIp => Some(self.source_ip().into_iter().collect()),
             ConditionKey::SecureTransport => {
                 one(peer.is_some_and(|peer| peer.encrypted).to_string())
+            }
+            ConditionKey::Named(name) if name == TLS_VERSION_KEY => self.tls_version(),
+            ConditionKey::Named(_)
+                if principal.is_some_and(|it| it.has_unknown_value(condition_key)) =>
+            {
+                None
             }
             ConditionKey::PrincipalType if principal.is_none() => one("Anonymous".to_owned()),
             ConditionKey::UserName
@@ -231,6 +264,34 @@ impl ConditionContext for ConditionKeyValues<'_> {
             | ConditionKey::LockRetainUntil
             | ConditionKey::LockRemainingDays
             | ConditionKey::LockLegalHold => self.lock_values(condition_key),
+        }
+    }
+
+    /// MinIO reads most keys from the headers and the query of the current request only.
+    fn minio_values(&self, condition_key: &ConditionKey) -> Option<Vec<String>> {
+        let request = &self.attributes.request;
+        let source = || request.header("x-amz-copy-source");
+        match condition_key {
+            ConditionKey::ExistingObjectTag(key) | ConditionKey::RequestObjectTag(key) => {
+                known_values(self.minio_tags()?.get(key))
+            }
+            ConditionKey::RequestObjectTagKeys => {
+                Some(self.minio_tags()?.iter().map(|(key, _)| key.to_owned()).collect())
+            }
+            ConditionKey::Version => {
+                let of_source =
+                    source().and_then(|it| it.split_once("?versionId=")).map(|(_, id)| id);
+                client_values(request.query.get("versionId").or(of_source))
+            }
+            ConditionKey::CopySource => client_values(source()),
+            ConditionKey::LockLegalHold => client_values(request.header(lock_headers::HOLD_HEADER)),
+            ConditionKey::LockRemainingDays
+                if router::route(request) != Route::PutObjectRetention =>
+            {
+                Some(Vec::new())
+            }
+            ConditionKey::SignatureAge if !request.query.has("X-Amz-Date") => Some(Vec::new()),
+            _ => ConditionKeyValues { upload: None, ..*self }.values(condition_key),
         }
     }
 }

@@ -25,12 +25,16 @@ use quorate_registry::settings::Tags;
 use quorate_registry::settings::policy::AccountNumber;
 use quorate_registry::{BucketRecord, OwnerId, Registry};
 
-use super::account_actions;
+use super::account_actions::{self, AccountPermit};
 use super::attributes::{RequestAttributes, UploadState};
 use super::caller::Caller;
 use super::context::{AccessContext, ObjectState};
 use super::permission::{Action, Requirement, requirement};
 use super::upload_creation::UploadCreation;
+
+/// The `Via` header of the requests that the website endpoint makes. A client that sends it learns
+/// only what the website would tell it.
+pub(crate) const WEBSITE_VIA: &str = "1.1 quorate-website";
 
 /// The further checks that a permit requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,9 +142,15 @@ impl Permit {
     /// `AccessDenied` otherwise.
     pub(crate) fn missing_object_error(&self) -> S3Error {
         let denied = self.context.is_denied(self.action, ObjectState::Absent);
-        match !denied && self.context.allows(Action::ListBucket, ObjectState::Absent) {
+        // A website also reports a missing page to a visitor who could have read that page.
+        let is_public_page = self.context.bucket.settings.website.is_some()
+            && self.context.caller.owner().is_none()
+            && self.action == Action::GetObject
+            && self.context.attributes.request.header("via") == Some(WEBSITE_VIA)
+            && self.context.allows(self.action, ObjectState::Absent);
+        match !denied && (is_public_page || self.context.reveals_absence(self.action)) {
             true => Code::NoSuchKey.into(),
-            false => Code::AccessDenied.into(),
+            false => self.context.caller.denial(),
         }
     }
 
@@ -166,6 +176,8 @@ impl Permit {
 pub(crate) struct Access {
     target: Option<Permit>,
     source: Option<Permit>,
+    /// The checks that remain for an operation on the account.
+    account: Option<Arc<AccountPermit>>,
     /// The owner, ACL and tags for an object that the request writes.
     pub(crate) new_object: ObjectSettings,
 }
@@ -246,6 +258,23 @@ impl Access {
         })
     }
 
+    /// Returns whether ListBuckets may show this bucket of the caller's account.
+    pub(crate) fn shows_bucket(&self, bucket: &BucketRecord) -> bool {
+        self.account.as_ref().is_none_or(|permit| permit.shows(bucket))
+    }
+
+    /// Completes the authorization of CreateBucket with the contents of its document.
+    ///
+    /// # Errors
+    /// Returns `AccessDenied` if a condition on the location or the tags rules the bucket out.
+    pub(crate) fn check_new_bucket(
+        &self,
+        location: Option<&str>,
+        tags: &Tags,
+    ) -> Result<(), S3Error> {
+        self.account.as_ref().map_or(Ok(()), |permit| permit.check_new_bucket(location, tags))
+    }
+
     /// Returns the permit for the target bucket.
     ///
     /// # Errors
@@ -302,8 +331,8 @@ pub(crate) fn authorize(
     let (action, pending) = match requirement(operation) {
         Requirement::Signature if caller.owner().is_none() => return Err(Code::AccessDenied.into()),
         Requirement::Nothing | Requirement::Signature => {
-            return account_actions::check(caller, operation, &attributes)
-                .map(|()| Access::default());
+            let account = account_actions::check(registry, caller, operation, attributes)?;
+            return Ok(Access { account, ..Access::default() });
         }
         Requirement::Permission(action) if action.needs_object() => {
             (action, PendingCheck::ByObject)

@@ -1,5 +1,6 @@
 //! The identity of the sender of a request.
 
+use crate::s3::error::{Code, S3Error};
 use std::sync::Arc;
 
 use quorate_registry::settings::policy::Requester;
@@ -40,6 +41,14 @@ impl Caller {
     /// Returns the principal if policies of its own limit it within its account.
     pub(super) fn limited(&self) -> Option<&Principal> {
         self.principal().filter(|principal| !principal.has_all_rights())
+    }
+
+    /// Returns the error for a denied request. Programs that were written for MinIO compare its message.
+    pub(super) fn denial(&self) -> S3Error {
+        match self.limited().is_some_and(Principal::has_minio_policies) {
+            true => S3Error::with(Code::AccessDenied, "Access Denied."),
+            false => Code::AccessDenied.into(),
+        }
     }
 
     /// Returns the caller in the form that the principals of a policy are matched against.

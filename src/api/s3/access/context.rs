@@ -18,9 +18,10 @@
 
 use std::sync::Arc;
 
-use crate::s3::error::{Code, S3Error};
+use crate::s3::error::S3Error;
 use crate::s3::features::acl;
 use crate::s3::request::Request;
+use crate::s3::request::router::{self, Route};
 use quorate_catalog::{ObjectSettings, VersionId};
 use quorate_registry::identities::PrincipalKind;
 use quorate_registry::settings::GroupGrants;
@@ -95,6 +96,7 @@ impl AccessContext {
         };
         match self.own_decision(principal, action, object) {
             PolicyDecision::Denied => false,
+            _ if self.escapes_through_version(principal, action, object) => false,
             // Only a root key may manage a bucket policy that denies it.
             PolicyDecision::Allowed
                 if action.manages_policy() && principal.kind() != PrincipalKind::Root =>
@@ -155,7 +157,16 @@ impl AccessContext {
 
     fn policy_decision(&self, action: Action, object: ObjectState<'_>) -> ResourceDecision {
         let Some(policy) = &self.bucket.settings.policy else { return ResourceDecision::Silent };
-        self.evaluate(&self.bucket.owner, action, object, |query| policy.evaluate(query))
+        self.evaluate(&self.bucket.owner, action, object, |query| {
+            let mut former =
+                self.caller.principal().into_iter().flat_map(|it| it.former_requesters());
+            match former
+                .any(|requester| policy.denies_by_name(&PolicyQuery { requester, ..*query }))
+            {
+                true => ResourceDecision::Denied,
+                false => policy.evaluate(query),
+            }
+        })
     }
 
     fn own_decision(
@@ -164,7 +175,55 @@ impl AccessContext {
         action: Action,
         object: ObjectState<'_>,
     ) -> PolicyDecision {
-        self.evaluate(principal.account(), action, object, |query| principal.decide(query))
+        self.evaluate(principal.account(), action, object, |query| {
+            match self.minio_action(action).filter(|_| principal.has_minio_policies()) {
+                Some(name) => principal.decide_as(query, name),
+                None => principal.decide(query),
+            }
+        })
+    }
+
+    /// Returns the action that MinIO checks, where that depends on the operation as well as on `action`.
+    fn minio_action(&self, action: Action) -> Option<&'static str> {
+        let route = || router::route(&self.attributes.request);
+        match action {
+            Action::TagNewObject => Some(Action::PutObject.name()),
+            Action::GetObjectTagging | Action::GetObjectVersionTagging
+                if route() == Route::CopyObject =>
+            {
+                Some(Action::GetObject.name())
+            }
+            Action::GetObjectVersion if route() == Route::GetObjectAttributes => {
+                Some(action.name())
+            }
+            Action::PutBucketCors if route() == Route::DeleteBucketCors => {
+                Some("s3:DeleteBucketCors")
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns whether the bucket policy denies an action that the caller's policies, in MinIO's
+    /// dialect, extend to versions.
+    fn escapes_through_version(
+        &self,
+        principal: &Principal,
+        action: Action,
+        object: ObjectState<'_>,
+    ) -> bool {
+        action.without_version().is_some_and(|plain| {
+            principal.has_minio_policies()
+                && self.policy_decision(plain, object) == ResourceDecision::Denied
+        })
+    }
+
+    /// Returns whether the caller may learn that the object of `action` does not exist. MinIO tells any
+    /// caller that could have read it, and AWS any caller that may list the bucket.
+    pub(super) fn reveals_absence(&self, action: Action) -> bool {
+        let is_minio = self.caller.limited().is_some_and(Principal::has_minio_policies)
+            && self.acts_for_owner(action)
+            && action.for_version() != Action::GetObjectVersionAttributes;
+        self.allows(if is_minio { action } else { Action::ListBucket }, ObjectState::Absent)
     }
 
     /// Describes the request to the policies that `decide` evaluates, which belong to `author`.
@@ -286,7 +345,7 @@ impl AccessContext {
     }
 
     pub(super) fn check(&self, action: Action, object: ObjectState<'_>) -> Result<(), S3Error> {
-        if self.allows(action, object) { Ok(()) } else { Err(Code::AccessDenied.into()) }
+        if self.allows(action, object) { Ok(()) } else { Err(self.caller.denial()) }
     }
 
     /// Rejects a write that has ACL headers if a policy denies setting an ACL. A caller with policies
@@ -304,7 +363,7 @@ impl AccessContext {
         let may_share = !shares_access(request) || self.caller.limited().is_none_or(is_allowed);
         match may_share && self.policy_decision(action, object) != ResourceDecision::Denied {
             true => Ok(()),
-            false => Err(Code::AccessDenied.into()),
+            false => Err(self.caller.denial()),
         }
     }
 }

@@ -189,6 +189,19 @@ impl Action {
         }
     }
 
+    /// Returns the action on current objects that includes this action in MinIO's dialect.
+    pub(super) const fn without_version(self) -> Option<Self> {
+        Some(match self {
+            Self::DeleteObjectVersion => Self::DeleteObject,
+            Self::DeleteObjectVersionTagging => Self::DeleteObjectTagging,
+            Self::GetObjectVersion => Self::GetObject,
+            Self::GetObjectVersionTagging => Self::GetObjectTagging,
+            Self::ListBucketVersions => Self::ListBucket,
+            Self::PutObjectVersionTagging => Self::PutObjectTagging,
+            _ => return None,
+        })
+    }
+
     /// Returns another action whose permission includes this one. Permission to write an object
     /// includes managing its multipart upload.
     pub(crate) fn implied_by(self) -> Option<Self> {

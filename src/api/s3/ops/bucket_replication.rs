@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use http::StatusCode;
+use quorate_registry::identities::CallContext;
+use quorate_registry::settings::policy::S3_ARN_PREFIX;
 
 use crate::s3::access::permission::Action;
 use crate::s3::body::{UnreadBody, read_document};
@@ -112,6 +114,7 @@ impl PutBucketReplication {
         let mut by_target: BTreeMap<String, Vec<ReplicationRule>> = BTreeMap::new();
         for rule in rules {
             check_readable(&call, bucket, &rule)?;
+            check_values_readable(&call, bucket, &rule)?;
             by_target.entry(target_of(&call, bucket, &rule)?).or_default().push(rule);
         }
         by_target.values().try_for_each(|rules| check_priorities(rules))?;
@@ -163,6 +166,28 @@ fn check_readable(
         }
     }
     Ok(())
+}
+
+/// Rejects a rule that would copy key-value entries which a policy withholds from the caller.
+fn check_values_readable(
+    call: &Call,
+    bucket: &BucketRecord,
+    rule: &ReplicationRule,
+) -> Result<(), S3Error> {
+    let context = CallContext::new(call.shared.clock.wall(), call.peer)
+        .with_request(&call.request)
+        .with_resource_account(&bucket.owner.0);
+    let range = format!("{S3_ARN_PREFIX}{}/{}", bucket.name, rule.prefix);
+    let caller = call.caller.principal().filter(|_| rule.enabled && rule.tags.is_empty());
+    if !caller.is_some_and(|it| it.withholds_under("kv:GetValue", &range, &context)) {
+        return Ok(());
+    }
+    let message = format!(
+        "The rule '{}' also copies key-value entries, and a policy withholds kv:GetValue on some \
+         keys that start with '{}'.",
+        rule.id, rule.prefix
+    );
+    Err(S3Error::with(Code::AccessDenied, message))
 }
 
 /// Returns the name of the rule's target. The error does not reveal whether the target exists.

@@ -87,8 +87,15 @@ impl CreateBucket {
                 Some(Acl(grants.clone()))
             }
         };
-        if let Some(ownership) = self.ownership {
+        let mut effective =
+            BucketSettings { ownership: self.ownership, ..BucketSettings::default() };
+        registry.apply_bucket_defaults(&mut effective);
+        if let Some(ownership) = effective.ownership {
             ownership_controls::check_acl_compatible(ownership, acl.as_ref(), owner)?;
+        }
+        if effective.blocked().block_public_acls && acl.as_ref().is_some_and(Acl::is_public) {
+            let message = "A new bucket blocks public access, so it cannot have a public ACL.";
+            return Err(S3Error::with(Code::AccessDenied, message));
         }
         let kv = self.kv.unwrap_or_default();
         Ok(BucketSettings { acl, ownership: self.ownership, kv, ..BucketSettings::default() })
@@ -104,6 +111,7 @@ impl CreateBucket {
             placements.and_then(|it| named_location(&document).filter(|name| it.is_site(name)));
         let Configuration { tags, location } =
             configuration(&document, site.as_deref().or(signed).unwrap_or(local_region))?;
+        call.access.check_new_bucket(location.as_deref(), &tags)?;
         let placement = placements.and_then(|it| it.initial_placement(site.as_deref()));
         let region = location.as_deref().unwrap_or(local_region);
         let owner = call.caller.owner().cloned().ok_or(Code::AccessDenied)?;

@@ -58,6 +58,7 @@ impl ListBuckets {
                 && Some(&bucket.owner) == call.caller.owner()
                 && name.starts_with(&self.prefix)
                 && self.after.as_deref().is_none_or(|after| name > after)
+                && call.access.shows_bucket(bucket)
         });
         buckets.sort_by(|one, other| one.name.cmp(&other.name));
         let more = buckets.len() > self.max;

@@ -62,6 +62,7 @@ impl ReplicateObject {
         };
         let (bucket, context) =
             (call.bucket()?, CallContext::new(call.shared.clock.wall(), call.peer));
+        let context = context.with_request(&call.request).with_resource_account(&bucket.owner.0);
         let key = self.key.as_ref().map(|key| format!("/{}", key.as_str())).unwrap_or_default();
         let resource = format!("{S3_ARN_PREFIX}{}{key}", bucket.name);
         let is_allowed = call.caller.principal().is_some_and(|caller| {

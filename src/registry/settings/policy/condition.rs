@@ -8,9 +8,10 @@ use time::format_description::well_known::Rfc3339;
 
 use quorate_base::types::Network;
 
-use super::condition_key::{ConditionContext, ConditionKey};
+use super::condition_key::{ConditionContext, ConditionKey, GROUPS_KEY};
 use super::pattern::{Pattern, Variables, Wildcards};
 use super::{AccountNumber, MalformedPolicy};
+use crate::ldap_names::comparable;
 
 /// One condition: an operator, a condition key and the values to compare with.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,6 +21,8 @@ pub(super) struct Condition {
     quantifier: Quantifier,
     /// Whether the condition holds if the request lacks the key.
     if_absent: bool,
+    /// The values of `quantifier` and `if_absent` in MinIO's dialect.
+    in_minio: (Quantifier, bool),
     /// Whether a release without users and roles would reject or misread the condition.
     needs_identities: bool,
 }
@@ -92,7 +95,9 @@ impl Condition {
             ("ForAnyValue", true) => Quantifier::NotAll,
             _ => return Err(unknown()),
         };
-        let matcher = Matcher::parse(&name, values, variables)?.ok_or_else(unknown)?;
+        let values: Vec<String> =
+            values.iter().map(|it| comparable(&condition_key, it).into_owned()).collect();
+        let matcher = Matcher::parse(&name, &values, variables)?.ok_or_else(unknown)?;
         if matches!(matcher, Matcher::Absence(_)) && (is_negated || if_exists || !set.is_empty()) {
             return Err(unknown());
         }
@@ -109,7 +114,38 @@ impl Condition {
             || matches!(condition_key, ConditionKey::Named(_))
             || (is_of_account && values.iter().any(has_number))
             || matcher.patterns().iter().any(Pattern::needs_identities);
-        Ok(Self { condition_key, matcher, quantifier, if_absent, needs_identities })
+        // MinIO negates the result for the whole set, and an absent number or date satisfies nothing.
+        let in_minio = match (set, is_negated) {
+            _ if matches!(matcher, Matcher::Number(..) | Matcher::Date(..)) => {
+                (quantifier, if_exists)
+            }
+            ("ForAllValues", true) => (Quantifier::NotAll, if_exists),
+            ("ForAnyValue", true) => (Quantifier::None, true),
+            _ => (quantifier, if_absent),
+        };
+        Ok(Self { condition_key, matcher, quantifier, if_absent, in_minio, needs_identities })
+    }
+
+    /// Gives the operator the meaning that it has in MinIO.
+    pub(super) fn use_minio_operators(&mut self) {
+        (self.quantifier, self.if_absent) = self.in_minio;
+    }
+
+    /// Returns the condition for the values that MinIO lacks. They include the groups of the account,
+    /// whose names are case-insensitive.
+    pub(super) fn for_actual_values(&self) -> Self {
+        match &self.matcher {
+            Matcher::Text(patterns) if self.condition_key.is_named(GROUPS_KEY) => {
+                let patterns = patterns.iter().cloned().map(Pattern::into_lowercase);
+                Self { matcher: Matcher::TextIgnoreCase(patterns.collect()), ..self.clone() }
+            }
+            _ => self.clone(),
+        }
+    }
+
+    /// Returns the condition's key, and the keys of its variables.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
+        self.matcher.patterns().iter().flat_map(Pattern::variables).chain([&self.condition_key])
     }
 
     pub(super) const fn needs_identities(&self) -> bool {
@@ -118,7 +154,8 @@ impl Condition {
 
     /// Returns whether the request satisfies the condition.
     pub(super) fn holds(&self, context: &dyn ConditionContext, unknown: IfUnknown) -> bool {
-        let Some(values) = context.values(&self.condition_key) else {
+        let is_known = !self.matcher.patterns().iter().any(|it| it.has_unknown_variable(context));
+        let Some(values) = context.values(&self.condition_key).filter(|_| is_known) else {
             return unknown == IfUnknown::Holds;
         };
         if let Matcher::Absence(expected) = &self.matcher {
@@ -127,7 +164,9 @@ impl Condition {
         if values.is_empty() {
             return self.if_absent;
         }
-        let mut matches = values.iter().map(|value| self.matcher.matches(value, context));
+        let mut matches = values
+            .iter()
+            .map(|value| self.matcher.matches(&comparable(&self.condition_key, value), context));
         match self.quantifier {
             Quantifier::Some => matches.any(|matches| matches),
             Quantifier::None => !matches.any(|matches| matches),
@@ -185,6 +224,15 @@ fn split_negation(name: &str) -> (String, bool) {
     }
 }
 
+/// The values of variables for a case-insensitive comparison.
+struct Lowercase<'a>(&'a dyn ConditionContext);
+
+impl ConditionContext for Lowercase<'_> {
+    fn values(&self, key: &ConditionKey) -> Option<Vec<String>> {
+        Some(self.0.values(key)?.iter().map(|value| value.to_lowercase()).collect())
+    }
+}
+
 impl Matcher {
     fn patterns(&self) -> &[Pattern] {
         match self {
@@ -235,8 +283,8 @@ impl Matcher {
                 patterns.iter().any(|pattern| pattern.matches_text(value, context))
             }
             Self::TextIgnoreCase(patterns) => {
-                let value = value.to_ascii_lowercase();
-                patterns.iter().any(|pattern| pattern.matches_text(&value, context))
+                let value = value.to_lowercase();
+                patterns.iter().any(|pattern| pattern.matches_text(&value, &Lowercase(context)))
             }
             Self::Number(comparison, expected) => {
                 compared(*comparison, parse_number(value), expected)

@@ -61,8 +61,18 @@ pub enum ConditionKey {
     Named(String),
 }
 
+/// The key for the groups of the caller, which only MinIO's dialect has.
+pub(crate) const GROUPS_KEY: &str = "aws:groups";
+/// The key for the location that CreateBucket requests.
+pub const LOCATION_KEY: &str = "s3:locationconstraint";
+/// The key for the TLS version of the client's connection.
+pub const TLS_VERSION_KEY: &str = "s3:tlsversion";
+
 /// The keys that become [`ConditionKey::Named`].
-const NAMED_KEYS: [&str; 8] = [
+const NAMED_KEYS: [&str; 11] = [
+    GROUPS_KEY,
+    LOCATION_KEY,
+    TLS_VERSION_KEY,
     "aws:federatedprovider",
     "aws:sourceaccount",
     "aws:sourcearn",
@@ -103,6 +113,12 @@ pub trait ConditionContext {
     /// Returns `None` if the values are not known yet.
     fn values(&self, condition_key: &ConditionKey) -> Option<Vec<String>>;
 
+    /// Works like [`ConditionContext::values`], but returns what MinIO would find in the same request.
+    #[doc(hidden)]
+    fn minio_values(&self, condition_key: &ConditionKey) -> Option<Vec<String>> {
+        self.values(condition_key)
+    }
+
     /// Returns whether the request concerns every resource that starts with the request's resource.
     /// An `Allow` must then cover all of them, and a `Deny` applies if it could match any of them.
     fn is_for_prefix(&self) -> bool {
@@ -111,7 +127,7 @@ pub trait ConditionContext {
 }
 
 /// Supported condition keys, in lowercase, with the property that each refers to.
-const KEYS: [(&str, ConditionKey); 47] = [
+static KEYS: [(&str, ConditionKey); 47] = [
     ("aws:currenttime", ConditionKey::CurrentTime),
     ("aws:epochtime", ConditionKey::EpochTime),
     ("aws:principalaccount", ConditionKey::PrincipalAccount),
@@ -189,6 +205,41 @@ impl ConditionKey {
                 .map(|(_, condition_key)| condition_key.clone()),
             _ => None,
         }
+    }
+
+    /// Returns whether this is the [`ConditionKey::Named`] with the lowercase `name`.
+    pub(crate) fn is_named(&self, name: &str) -> bool {
+        matches!(self, Self::Named(own) if own == name)
+    }
+
+    /// Returns the name of the key for messages.
+    pub(super) fn name(&self) -> &str {
+        match self {
+            Self::Named(name) => name.as_str(),
+            Self::ExistingObjectTag(_) => "s3:existingobjecttag",
+            Self::RequestObjectTag(_) => "s3:requestobjecttag",
+            _ => KEYS.iter().find(|(_, key)| key == self).map_or("", |(name, _)| *name),
+        }
+    }
+
+    /// Returns the lowercase prefixes of the actions whose requests can have a value for this key.
+    pub(super) fn actions(&self) -> &'static [&'static str] {
+        match self.name().split('/').next().unwrap_or_default() {
+            "ldap:groups" | "ldap:user" | "ldap:username" => &[""],
+            name if name.starts_with("ldap:") => &[],
+            "aws:requesttag" | "aws:tagkeys" => &["iam:", "sts:", "s3:createbucket"],
+            "aws:resourcetag" | "iam:resourcetag" => &["iam:", "sts:"],
+            "iam:policyarn" => &["iam:"],
+            "sts:externalid" | "sts:rolesessionname" => &["sts:"],
+            "s3:prefix" | "s3:delimiter" | TLS_VERSION_KEY => &["s3:", "kv:"],
+            name if name.starts_with("s3:") => &["s3:"],
+            _ => &[""],
+        }
+    }
+
+    /// Returns whether feature revision 6 introduced this key.
+    pub(super) fn needs_revision_6(&self) -> bool {
+        [GROUPS_KEY, LOCATION_KEY, TLS_VERSION_KEY].iter().any(|name| self.is_named(name))
     }
 
     /// Returns whether this key is too recent for older nodes, which may still be members during a

@@ -7,16 +7,28 @@ use std::sync::{Arc, OnceLock};
 
 use serde::{Deserialize, Serialize};
 
+use super::minio_policy::{MinioPolicy, statements_of};
 use super::statement::{Effect, PolicyKind, Statement};
 use super::{
-    MalformedPolicy, PolicyDecision, PolicyQuery, ResourceDecision, evaluate, parse_statements,
+    MalformedPolicy, PolicyDecision, PolicyQuery, Requester, ResourceDecision, check_new,
+    check_size, denies_by_name, evaluate, minio_action, minio_storage, parse_statements,
     parse_within_limits,
 };
 
 /// The text of a policy and its statements. It is cheap to clone.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
-struct Document(Arc<(String, OnceLock<Option<Parsed>>)>);
+struct Document(Arc<Contents>);
+
+#[derive(Debug)]
+struct Contents {
+    /// The document as it was written.
+    text: String,
+    /// The stored form, if the document is in MinIO's dialect.
+    minio_form: Option<String>,
+    as_aws: OnceLock<Option<Parsed>>,
+    as_minio: OnceLock<Option<MinioPolicy>>,
+}
 
 #[derive(Debug)]
 struct Parsed {
@@ -32,15 +44,35 @@ impl From<Vec<Statement>> for Parsed {
 }
 
 impl Document {
+    fn new(text: String, minio_form: Option<String>) -> Self {
+        Self(Arc::new(Contents {
+            text,
+            minio_form,
+            as_aws: OnceLock::new(),
+            as_minio: OnceLock::new(),
+        }))
+    }
+
+    fn as_minio(&self) -> Option<&MinioPolicy> {
+        self.0.as_minio.get_or_init(|| MinioPolicy::parse(self.text()).ok()).as_ref()
+    }
+
     fn parse(text: &str, kind: PolicyKind) -> Result<Self, MalformedPolicy> {
         // Editors on Windows put a byte order mark at the start of a file.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        if minio_storage::decode(text).is_some() {
+            let reason =
+                "The Id of the policy holds another policy; remove the Id, or submit that policy";
+            return Err(MalformedPolicy::new(reason));
+        }
         let statements = parse_within_limits(text, kind)?;
-        Ok(Self(Arc::new((text.to_owned(), OnceLock::from(Some(statements.into()))))))
+        let document = Self::new(text.to_owned(), None);
+        document.0.as_aws.get_or_init(|| Some(statements.into()));
+        Ok(document)
     }
 
     fn text(&self) -> &str {
-        &self.0.0
+        &self.0.text
     }
 
     /// Returns the statements, or `None` if this release cannot parse the text.
@@ -49,25 +81,31 @@ impl Document {
     }
 
     fn parsed(&self, kind: PolicyKind) -> Option<&Parsed> {
-        self.0.1.get_or_init(|| parse_statements(self.text(), kind).ok().map(Parsed::from)).as_ref()
+        self.0
+            .as_aws
+            .get_or_init(|| parse_statements(self.text(), kind).ok().map(Parsed::from))
+            .as_ref()
     }
 }
 
 impl From<String> for Document {
     fn from(text: String) -> Self {
-        Self(Arc::new((text, OnceLock::new())))
+        match minio_storage::decode(&text) {
+            Some(written) => Self::new(written, Some(text)),
+            None => Self::new(text, None),
+        }
     }
 }
 
 impl From<Document> for String {
     fn from(document: Document) -> Self {
-        document.text().to_owned()
+        document.0.minio_form.as_deref().unwrap_or(document.text()).to_owned()
     }
 }
 
 impl PartialEq for Document {
     fn eq(&self, other: &Self) -> bool {
-        self.text() == other.text()
+        self.text() == other.text() && self.0.minio_form == other.0.minio_form
     }
 }
 
@@ -89,7 +127,32 @@ impl IdentityPolicy {
 
     /// Wraps text that was validated earlier. If the text is invalid, the policy denies everything.
     pub(crate) fn from_valid(text: String) -> Self {
-        Self(text.into())
+        Self(Document::new(text, None))
+    }
+
+    /// Parses and validates a policy in MinIO's dialect.
+    ///
+    /// # Errors
+    /// Returns [`MalformedPolicy`] for the first invalid or unsupported element.
+    #[doc(hidden)]
+    pub fn parse_minio(text: &str) -> Result<Self, MalformedPolicy> {
+        let text = text.trim_start_matches('\u{feff}');
+        check_size(text)?;
+        check_new(MinioPolicy::parse(text)?.statements.iter().map(|it| &it.base))?;
+        let stored = minio_storage::encode(text, statements_of(text)?);
+        Ok(Self(Document::new(text.to_owned(), Some(stored))))
+    }
+
+    /// Wraps valid text in MinIO's dialect that no older release has to evaluate.
+    pub(crate) fn from_valid_minio(text: &str) -> Self {
+        Self(Document::new(text.to_owned(), Some(minio_storage::encode_without_fallback(text))))
+    }
+
+    /// Returns whether the policy is in MinIO's dialect.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_minio(&self) -> bool {
+        self.0.0.minio_form.is_some()
     }
 
     /// Returns the original text of the policy.
@@ -101,19 +164,49 @@ impl IdentityPolicy {
     /// Evaluates the policy against a request.
     #[must_use]
     pub fn evaluate(&self, query: &PolicyQuery<'_>) -> PolicyDecision {
-        evaluate(self.0.statements(PolicyKind::Identity), query).into()
+        match self.is_minio() {
+            true => self.evaluate_as_minio(query, minio_action(query.action)),
+            false => evaluate(self.0.statements(PolicyKind::Identity), query).into(),
+        }
+    }
+
+    /// Evaluates the text in MinIO's dialect, for a request for which MinIO checks the action `name`.
+    pub(crate) fn evaluate_as_minio(&self, query: &PolicyQuery<'_>, name: &str) -> PolicyDecision {
+        self.0.as_minio().map_or(PolicyDecision::Denied, |policy| policy.evaluate(query, name))
+    }
+
+    fn has_statement(&self, test: impl Fn(&Statement) -> bool) -> bool {
+        match self.is_minio() {
+            true => {
+                self.0.as_minio().is_some_and(|it| it.statements.iter().any(|it| test(&it.base)))
+            }
+            false => self.0.statements(PolicyKind::Identity).unwrap_or_default().iter().any(test),
+        }
+    }
+
+    /// Returns whether an `Allow` expressly leaves out `action` on a resource that starts with `prefix`.
+    pub(crate) fn excepts(&self, action: &str, prefix: &str) -> bool {
+        let action = action.to_ascii_lowercase();
+        self.has_statement(|it| it.excepts(&action, prefix))
+    }
+
+    /// Returns whether the policy has a condition key that feature revision 6 introduced.
+    pub(crate) fn has_revision_6_keys(&self) -> bool {
+        self.has_statement(Statement::has_revision_6_keys)
     }
 
     /// Returns whether the policy denies an action that feature revision 5 introduced. An older node
     /// cannot parse such a policy, and would deny every request of its holder.
     pub(crate) fn denies_revision_5_actions(&self) -> bool {
-        let statements = self.0.statements(PolicyKind::Identity).unwrap_or_default();
-        statements.iter().any(|it| it.effect == Effect::Deny && it.has_revision_5_actions())
+        self.has_statement(|it| it.effect == Effect::Deny && it.has_revision_5_actions())
     }
 
     /// Returns the number of substring searches that one evaluation may need.
     pub(crate) fn searches(&self) -> usize {
-        self.0.parsed(PolicyKind::Identity).map_or(0, |parsed| parsed.searches)
+        match self.is_minio() {
+            true => self.0.as_minio().map_or(0, |parsed| parsed.searches),
+            false => self.0.parsed(PolicyKind::Identity).map_or(0, |parsed| parsed.searches),
+        }
     }
 }
 
@@ -141,5 +234,19 @@ impl TrustPolicy {
     #[must_use]
     pub fn evaluate(&self, query: &PolicyQuery<'_>) -> ResourceDecision {
         evaluate(self.0.statements(PolicyKind::Trust), query)
+    }
+
+    /// Returns whether a statement that names the requester denies the request.
+    pub(crate) fn denies_by_name(&self, query: &PolicyQuery<'_>) -> bool {
+        denies_by_name(self.0.statements(PolicyKind::Trust), query)
+    }
+
+    /// Returns whether any `Deny` names this user.
+    pub(crate) fn has_denial_of(&self, user: Requester<'_>) -> bool {
+        self.0
+            .statements(PolicyKind::Trust)
+            .unwrap_or_default()
+            .iter()
+            .any(|it| it.is_denial_of(user))
     }
 }

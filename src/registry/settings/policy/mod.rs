@@ -1,6 +1,8 @@
 //! AWS's policy language: bucket policies, the policies of users, groups, roles and sessions, and
 //! the trust policies of roles.
 //!
+//! An identity policy that arrived through MinIO's API is read in MinIO's dialect (`minio_statement`).
+//!
 //! # Invariants
 //! 1. A policy with an unsupported element is rejected when it is set ([`Policy::parse`]). An
 //!    unknown condition, action, principal or field never counts as a match, and duplicate fields
@@ -13,6 +15,10 @@ mod condition;
 mod condition_key;
 mod identity;
 mod json;
+mod minio_actions;
+mod minio_policy;
+mod minio_statement;
+mod minio_storage;
 mod pattern;
 mod principal;
 mod requester;
@@ -25,7 +31,10 @@ use serde::{Deserialize, Serialize};
 use json::Json;
 use statement::{Effect, PolicyKind, Statement};
 
-pub use condition_key::{ConditionContext, ConditionKey};
+pub(crate) use condition_key::GROUPS_KEY;
+pub(crate) use minio_actions::minio_action;
+
+pub use condition_key::{ConditionContext, ConditionKey, LOCATION_KEY, TLS_VERSION_KEY};
 pub use identity::{IdentityPolicy, TrustPolicy};
 pub use principal::PrincipalRef;
 pub use requester::{AccountNumber, Requester};
@@ -207,6 +216,23 @@ impl Policy {
         evaluate(self.statements.as_deref(), query)
     }
 
+    /// Returns whether a statement that names the requester denies the request.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn denies_by_name(&self, query: &PolicyQuery<'_>) -> bool {
+        denies_by_name(self.statements.as_deref(), query)
+    }
+
+    /// Returns whether any `Deny` names this user.
+    pub(crate) fn has_denial_of(&self, user: Requester<'_>) -> bool {
+        self.statements.as_deref().unwrap_or_default().iter().any(|it| it.is_denial_of(user))
+    }
+
+    /// Returns whether the policy has a condition key that feature revision 6 introduced.
+    pub(crate) fn has_revision_6_keys(&self) -> bool {
+        self.statements.as_deref().unwrap_or_default().iter().any(Statement::has_revision_6_keys)
+    }
+
     /// Returns whether a release without users and roles would reject or misread the policy.
     pub(crate) fn needs_identities(&self) -> bool {
         self.statements.as_deref().unwrap_or_default().iter().any(Statement::needs_identities)
@@ -275,18 +301,47 @@ fn evaluate(statements: Option<&[Statement]>, query: &PolicyQuery<'_>) -> Resour
 
 /// Parses a new policy, which must stay within the limits on its size and on its evaluation cost.
 fn parse_within_limits(text: &str, kind: PolicyKind) -> Result<Vec<Statement>, MalformedPolicy> {
-    if text.len() > MAX_POLICY_BYTES {
-        return Err(MalformedPolicy::new("Policy exceeds the maximum allowed document size."));
-    }
+    check_size(text)?;
     let statements = parse_statements(text, kind)?;
-    if statements.iter().map(Statement::searches).sum::<usize>() > MAX_SEARCHES {
-        let reason = "Policy has too many patterns with a wildcard on both sides.";
+    check_new(statements.iter())?;
+    if statements.iter().flat_map(Statement::keys).any(|key| key.is_named(GROUPS_KEY)) {
+        let reason =
+            "The condition key aws:groups is available only in policies of MinIO's admin API";
         return Err(MalformedPolicy::new(reason));
     }
     Ok(statements)
 }
 
-fn parse_statements(text: &str, kind: PolicyKind) -> Result<Vec<Statement>, MalformedPolicy> {
+fn check_size(text: &str) -> Result<(), MalformedPolicy> {
+    if text.len() > MAX_POLICY_BYTES {
+        return Err(MalformedPolicy::new("Policy exceeds the maximum allowed document size."));
+    }
+    Ok(())
+}
+
+/// Applies the checks from which stored policies are exempt.
+fn check_new<'a>(
+    mut statements: impl Iterator<Item = &'a Statement> + Clone,
+) -> Result<(), MalformedPolicy> {
+    if statements.clone().map(Statement::searches).sum::<usize>() > MAX_SEARCHES {
+        let reason = "Policy has too many patterns with a wildcard on both sides.";
+        return Err(MalformedPolicy::new(reason));
+    }
+    statements.try_for_each(Statement::check_keys)
+}
+
+/// Returns whether a statement that names the requester denies the request.
+fn denies_by_name(statements: Option<&[Statement]>, query: &PolicyQuery<'_>) -> bool {
+    let action = query.action.to_ascii_lowercase();
+    let query = PolicyQuery { action: &action, ..*query };
+    statements
+        .unwrap_or_default()
+        .iter()
+        .any(|it| it.is_denial_of(query.requester) && it.applies(&query))
+}
+
+/// Returns the unparsed statements of a document, and whether its version has variables.
+fn parse_document(text: &str, kind: PolicyKind) -> Result<(Vec<Json>, bool), MalformedPolicy> {
     let document = serde_json::from_str::<Json>(text).map_err(|error| {
         MalformedPolicy::new(format!(
             "Policies must be valid JSON without duplicate fields: {error}"
@@ -313,10 +368,18 @@ fn parse_statements(text: &str, kind: PolicyKind) -> Result<Vec<Statement>, Malf
             }
         }
     }
-    let statements = statements.filter(|list| !list.is_empty());
-    let statements =
-        statements.ok_or_else(|| MalformedPolicy::new("Missing required field Statement"))?;
-    let has_variables = version == VERSIONS[0];
+    Ok((statements.ok_or_else(missing_statement)?, version == VERSIONS[0]))
+}
+
+fn missing_statement() -> MalformedPolicy {
+    MalformedPolicy::new("Missing required field Statement")
+}
+
+fn parse_statements(text: &str, kind: PolicyKind) -> Result<Vec<Statement>, MalformedPolicy> {
+    let (statements, has_variables) = parse_document(text, kind)?;
+    if statements.is_empty() {
+        return Err(missing_statement());
+    }
     let mut sids = std::collections::BTreeSet::new();
     let mut parsed = Vec::with_capacity(statements.len());
     for statement in statements {

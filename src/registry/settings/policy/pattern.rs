@@ -91,7 +91,7 @@ impl Pattern {
     /// Converts the literal text of the pattern to lowercase.
     pub(super) fn into_lowercase(self) -> Self {
         let lowercase = |token| match token {
-            Token::Text(text) => Token::Text(text.to_ascii_lowercase()),
+            Token::Text(text) => Token::Text(text.to_lowercase()),
             other => other,
         };
         Self(self.0.into_iter().map(lowercase).collect())
@@ -141,6 +141,24 @@ impl Pattern {
     /// Returns whether the pattern has a variable that a release without users and roles lacks.
     pub(super) fn needs_identities(&self) -> bool {
         self.0.iter().any(|token| matches!(token, Token::Variable(ConditionKey::Named(_), _)))
+    }
+
+    /// Returns the keys of the variables.
+    pub(super) fn variables(&self) -> impl Iterator<Item = &ConditionKey> {
+        self.0.iter().filter_map(|token| match token {
+            Token::Variable(key, _) => Some(key),
+            _ => None,
+        })
+    }
+
+    /// Returns whether the value of a variable is unknown, as opposed to absent.
+    pub(super) fn has_unknown_variable(&self, context: &dyn ConditionContext) -> bool {
+        self.variables().any(|key| context.values(key).is_none())
+    }
+
+    /// Returns whether the pattern has a `*` or a `?`.
+    pub(super) fn has_wildcard(&self) -> bool {
+        self.0.iter().any(|token| matches!(token, Token::AnyChar | Token::AnyString))
     }
 
     /// Returns whether the pattern ends with `*`, so that it matches every extension of a match.

@@ -1,6 +1,7 @@
 //! Policy statements, each of which has an effect, principals, actions, resources and conditions.
 
 use super::condition::{Condition, IfUnknown};
+use super::condition_key::{ConditionContext, ConditionKey};
 use super::json::Json;
 use super::pattern::{Pattern, Variables, Wildcards};
 use super::principal::Principal;
@@ -25,7 +26,7 @@ pub(super) enum Effect {
 }
 
 impl Effect {
-    const fn opposite(self) -> Self {
+    pub(super) const fn opposite(self) -> Self {
         match self {
             Self::Allow => Self::Deny,
             Self::Deny => Self::Allow,
@@ -35,10 +36,10 @@ impl Effect {
 
 /// List that may be negated, such as `Action` or `NotAction`.
 #[derive(Clone, Debug, PartialEq)]
-struct NegatableList<T> {
-    listed: Vec<T>,
+pub(super) struct NegatableList<T> {
+    pub(super) listed: Vec<T>,
     /// Whether the element matches everything except the listed items.
-    is_inverted: bool,
+    pub(super) is_inverted: bool,
 }
 
 impl<T> NegatableList<T> {
@@ -47,7 +48,7 @@ impl<T> NegatableList<T> {
         Self { listed: Vec::new(), is_inverted: true }
     }
 
-    fn matches(&self, predicate: impl Fn(&T) -> bool) -> bool {
+    pub(super) fn matches(&self, predicate: impl Fn(&T) -> bool) -> bool {
         self.listed.iter().any(predicate) != self.is_inverted
     }
 }
@@ -58,9 +59,9 @@ pub(super) struct Statement {
     pub(super) sid: Option<String>,
     pub(super) effect: Effect,
     principals: NegatableList<Principal>,
-    actions: NegatableList<Pattern>,
-    resources: NegatableList<Pattern>,
-    conditions: Vec<Condition>,
+    pub(super) actions: NegatableList<Pattern>,
+    pub(super) resources: NegatableList<Pattern>,
+    pub(super) conditions: Vec<Condition>,
 }
 
 /// The unparsed elements of a statement.
@@ -212,15 +213,7 @@ impl Statement {
 
     /// Returns whether the statement applies to the request, whose action must be in lowercase.
     pub(super) fn applies(&self, request: &PolicyQuery<'_>) -> bool {
-        // The early stage resolves unknown values in the caller's favor. The final stage resolves
-        // them against the caller.
-        let unknown =
-            match (request.stage, self.effect) {
-                (EvaluationStage::Early, Effect::Allow)
-                | (EvaluationStage::Final, Effect::Deny) => IfUnknown::Holds,
-                (EvaluationStage::Early, Effect::Deny)
-                | (EvaluationStage::Final, Effect::Allow) => IfUnknown::Fails,
-            };
+        let unknown = self.if_unknown(request.stage);
         let matches_caller = |principal: &Principal| match self.effect {
             // An account in `NotPrincipal` exempts its root keys, but not its users and roles.
             _ if self.principals.is_inverted => principal.names(request.requester),
@@ -229,10 +222,82 @@ impl Statement {
         };
         self.principals.matches(matches_caller)
             && self.actions.matches(|pattern| pattern.matches_text(request.action, request.facts))
-            && request.resource.map_or(unknown == IfUnknown::Holds, |resource| {
-                self.resources.matches(|pattern| self.lists(pattern, resource, request))
-            })
+            && self.covers_resource(request)
             && self.conditions.iter().all(|condition| condition.holds(request.facts, unknown))
+    }
+
+    /// Returns the result to assume for unknown values. The early stage resolves them in the caller's
+    /// favor, and the final stage against the caller.
+    pub(super) const fn if_unknown(&self, stage: EvaluationStage) -> IfUnknown {
+        match (stage, self.effect) {
+            (EvaluationStage::Early, Effect::Allow) | (EvaluationStage::Final, Effect::Deny) => {
+                IfUnknown::Holds
+            }
+            (EvaluationStage::Early, Effect::Deny) | (EvaluationStage::Final, Effect::Allow) => {
+                IfUnknown::Fails
+            }
+        }
+    }
+
+    /// Returns whether the resources of the statement include that of the request.
+    pub(super) fn covers_resource(&self, request: &PolicyQuery<'_>) -> bool {
+        match request.resource.filter(|_| !self.has_unknown_resource(request.facts)) {
+            Some(resource) => {
+                self.resources.matches(|pattern| self.lists(pattern, resource, request))
+            }
+            None => self.if_unknown(request.stage) == IfUnknown::Holds,
+        }
+    }
+
+    /// Returns whether a resource has a variable whose value is unknown.
+    pub(super) fn has_unknown_resource(&self, facts: &dyn ConditionContext) -> bool {
+        self.resources.listed.iter().any(|pattern| pattern.has_unknown_variable(facts))
+    }
+
+    /// Returns whether this is an `Allow` whose `NotAction` or `NotResource` leaves out a lowercase action
+    /// on some resource that starts with `prefix`.
+    pub(super) fn excepts(&self, action: &str, prefix: &str) -> bool {
+        let is_listed = self.resources.listed.iter().any(|it| it.may_match_prefix(prefix));
+        self.effect == Effect::Allow
+            && match self.actions.matches(|it| it.may_match(action)) {
+                true => self.resources.is_inverted && is_listed,
+                false => self.actions.is_inverted && (self.resources.is_inverted || is_listed),
+            }
+    }
+
+    /// Returns whether this is a `Deny` that lists `user` by name.
+    pub(super) fn is_denial_of(&self, user: Requester<'_>) -> bool {
+        let names = |it: &Principal| matches!(it, Principal::User(..)) && it.names(user);
+        self.effect == Effect::Deny
+            && !self.principals.is_inverted
+            && self.principals.matches(names)
+    }
+
+    /// Returns the keys of all conditions and variables.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
+        let variables = self.resources.listed.iter().flat_map(Pattern::variables);
+        variables.chain(self.conditions.iter().flat_map(Condition::keys))
+    }
+
+    /// Returns whether the statement has a condition key that feature revision 6 introduced.
+    pub(super) fn has_revision_6_keys(&self) -> bool {
+        self.keys().any(ConditionKey::needs_revision_6)
+    }
+
+    /// Rejects a key that no request for the statement's actions has, because a restriction that
+    /// depends on it would have no effect.
+    pub(super) fn check_keys(&self) -> Result<(), MalformedPolicy> {
+        let may_cover = |start: &&str| {
+            self.actions.is_inverted
+                || self.actions.listed.iter().any(|it| it.may_match_prefix(start))
+        };
+        match self.keys().find(|key| !key.actions().iter().any(may_cover)) {
+            None => Ok(()),
+            Some(key) => Err(MalformedPolicy::new(format!(
+                "Policy has an invalid condition key: {} never has a value for the actions of its statement",
+                key.name()
+            ))),
+        }
     }
 
     /// Returns whether one of the statement's resource patterns counts as a match for `resource`.

@@ -229,7 +229,11 @@ impl Change for SetPolicyRequest {
             edit.delete_policy_version(&policy, version_number(id)?)?;
         }
         let Some(text) = &self.document else { return Ok(()) };
-        let document = IdentityPolicy::parse(text)?;
+        // An edit must not change the meaning of the statements that it leaves alone.
+        let document = match edit.policy(&policy)?.document().is_minio() {
+            true => IdentityPolicy::parse_minio(text)?,
+            false => IdentityPolicy::parse(text)?,
+        };
         if edit.policy(&policy)?.versions.len() >= POLICY_VERSIONS_MAX {
             return Err(IamError::LimitExceeded(format!(
                 "cannot update policy '{name}', because it already has {POLICY_VERSIONS_MAX} \

@@ -172,7 +172,10 @@ impl<'a> View<'a> {
             name: policy.name.clone(),
             arn: self.account.policy_arn(policy),
             built_in: policy.is_builtin,
-            description: policy.description.clone(),
+            description: match policy.description.is_empty() && policy.document().is_minio() {
+                true => "Evaluated in MinIO's dialect.".to_owned(),
+                false => policy.description.clone(),
+            },
             default_version: format!("v{}", policy.default_version),
             versions: versions.collect(),
             attached_to,

@@ -1,0 +1,178 @@
+//! The combination of a principal's policies, each of which is read in its own dialect.
+//!
+//! A stored policy records its dialect. A session policy arrives through STS, which both AWS and MinIO
+//! have, but only MinIO narrows a session without a role. Such a policy is in MinIO's dialect, unless
+//! the rights that it narrows come only from policies in AWS's dialect.
+
+use crate::identities::context::{CallContext, PrincipalCall};
+use crate::identities::sessions::StoredSubject;
+use crate::settings::policy::{
+    ConditionContext, ConditionKey, IdentityPolicy, PolicyDecision, PolicyQuery, minio_action,
+};
+use quorate_base::env::mutation::{Mutation, is_planted};
+
+use super::minio_facts::MinioFacts;
+use super::{Principal, PrincipalKind};
+
+/// The values of condition keys for a decision about all resources with a prefix.
+struct ForPrefix<'a>(&'a dyn ConditionContext);
+
+impl ConditionContext for ForPrefix<'_> {
+    fn values(&self, key: &ConditionKey) -> Option<Vec<String>> {
+        self.0.values(key)
+    }
+
+    fn is_for_prefix(&self) -> bool {
+        true
+    }
+}
+
+impl Principal {
+    /// Returns the decision of the principal's own policies. `Silent` means that the policy of the
+    /// resource may still allow the request.
+    #[must_use]
+    pub fn decide(&self, query: &PolicyQuery<'_>) -> PolicyDecision {
+        let name =
+            if self.has_minio_policies() { minio_action(query.action) } else { query.action };
+        let decision = self.decide_as(query, name);
+        // MinIO accepts either action for a listing of versions.
+        if query.action == "s3:ListBucketVersions" && decision != PolicyDecision::Allowed {
+            return self.decide_as(query, query.action);
+        }
+        decision
+    }
+
+    /// Works like [`Principal::decide`] for a request for which MinIO checks the action `name`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn decide_as(&self, query: &PolicyQuery<'_>, name: &str) -> PolicyDecision {
+        if self.has_too_many_policies()
+            || (!self.is_within_boundaries(query, name)
+                && !is_planted(Mutation::IgnoreSessionPolicy))
+        {
+            return PolicyDecision::Denied;
+        }
+        if self.kind() == PrincipalKind::Root || is_planted(Mutation::UserActsAsAccount) {
+            return PolicyDecision::Allowed;
+        }
+        let mut decision = PolicyDecision::Silent;
+        for policy in &self.policies {
+            match self.evaluate(policy, query, name) {
+                PolicyDecision::Denied if is_planted(Mutation::IgnoreIdentityDeny) => {}
+                PolicyDecision::Denied => return PolicyDecision::Denied,
+                PolicyDecision::Allowed => decision = PolicyDecision::Allowed,
+                PolicyDecision::Silent => {}
+            }
+        }
+        // MinIO's Allow of an action includes versions, so a Deny in the other dialect must too.
+        let extends_to_versions = name != query.action
+            && query.action.contains("Version")
+            && !query.action.ends_with("Acl");
+        match extends_to_versions && self.is_denied_in_aws(&PolicyQuery { action: name, ..*query })
+        {
+            true => PolicyDecision::Denied,
+            false => decision,
+        }
+    }
+
+    /// Returns whether any of the principal's policies is read in MinIO's dialect.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_minio_policies(&self) -> bool {
+        self.policies.iter().chain(&self.boundaries).any(IdentityPolicy::is_minio)
+            || (self.kind() == PrincipalKind::Root && !self.split_boundaries().1.is_empty())
+    }
+
+    /// Returns whether only policies in MinIO's dialect stand against a request.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_decided_by_minio_policies(&self, query: &PolicyQuery<'_>) -> bool {
+        let allows =
+            |it: &IdentityPolicy| it.is_minio() || it.evaluate(query) == PolicyDecision::Allowed;
+        let boundaries = match self.kind() {
+            PrincipalKind::Role => &self.boundaries[..],
+            _ => self.split_boundaries().0,
+        };
+        self.has_minio_policies()
+            && !self.has_too_many_policies()
+            && !self.is_denied_in_aws(query)
+            && boundaries.iter().all(allows)
+    }
+
+    /// Returns whether a policy withholds `action` on some resource whose ARN starts with `prefix`, by a
+    /// `Deny` or by an exception to an `Allow`. The mere lack of an `Allow` does not count.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn withholds_under(&self, action: &str, prefix: &str, call: &CallContext) -> bool {
+        let facts = PrincipalCall { principal: self, call };
+        let for_prefix = ForPrefix(&facts);
+        let query = PolicyQuery { facts: &for_prefix, ..self.query(action, prefix, &facts) };
+        let withholds = |policy: &IdentityPolicy| {
+            policy.excepts(action, prefix)
+                || self.evaluate(policy, &query, action) == PolicyDecision::Denied
+        };
+        let denies_as_minio = |policy: &IdentityPolicy| {
+            self.evaluate_as_minio(policy, &query, action) == PolicyDecision::Denied
+        };
+        self.decide(&query) != PolicyDecision::Allowed
+            && (self.policies.iter().chain(&self.boundaries).any(withholds)
+                || (self.has_minio_policies()
+                    && self.split_boundaries().1.iter().any(denies_as_minio)))
+    }
+
+    fn is_denied_in_aws(&self, query: &PolicyQuery<'_>) -> bool {
+        self.policies
+            .iter()
+            .any(|it| !it.is_minio() && it.evaluate(query) == PolicyDecision::Denied)
+    }
+
+    /// Returns the policy of the key, and the policies of the session.
+    fn split_boundaries(&self) -> (&[IdentityPolicy], &[IdentityPolicy]) {
+        let of_session = self.session.as_ref().map_or(0, |session| session.boundaries.len());
+        self.boundaries.split_at(self.boundaries.len().saturating_sub(of_session))
+    }
+
+    fn is_within_boundaries(&self, query: &PolicyQuery<'_>, name: &str) -> bool {
+        let (of_key, of_session) = self.split_boundaries();
+        let allows =
+            |policy: &IdentityPolicy| self.evaluate(policy, query, name) == PolicyDecision::Allowed;
+        let session_allows = |policy: &IdentityPolicy| match self.kind() {
+            // Assuming a role must not lift a denial of the earlier session.
+            PrincipalKind::Role if self.began_without_role() => {
+                allows(policy)
+                    && self.evaluate_as_minio(policy, query, minio_action(query.action))
+                        != PolicyDecision::Denied
+            }
+            kind if kind == PrincipalKind::Role || !self.has_minio_policies() => allows(policy),
+            _ => self.evaluate_as_minio(policy, query, name) == PolicyDecision::Allowed,
+        };
+        of_key.iter().all(allows) && of_session.iter().all(session_allows)
+    }
+
+    fn began_without_role(&self) -> bool {
+        let first = self.session.as_ref().and_then(|session| session.chain.first());
+        first.is_some_and(|earlier| !matches!(earlier.2, StoredSubject::Role { .. }))
+    }
+
+    fn evaluate(
+        &self,
+        policy: &IdentityPolicy,
+        query: &PolicyQuery<'_>,
+        name: &str,
+    ) -> PolicyDecision {
+        match policy.is_minio() {
+            true => self.evaluate_as_minio(policy, query, name),
+            false => policy.evaluate(query),
+        }
+    }
+
+    fn evaluate_as_minio(
+        &self,
+        policy: &IdentityPolicy,
+        query: &PolicyQuery<'_>,
+        name: &str,
+    ) -> PolicyDecision {
+        let facts = MinioFacts { principal: self, request: query.facts };
+        policy.evaluate_as_minio(&PolicyQuery { facts: &facts, ..*query }, name)
+    }
+}

@@ -1,0 +1,46 @@
+//! The statements of a document, read in MinIO's dialect.
+
+use super::minio_statement::{Fields, MinioStatement};
+use super::statement::{Effect, PolicyKind};
+use super::{MalformedPolicy, PolicyDecision, PolicyQuery, parse_document};
+
+/// The parsed statements of one document.
+#[derive(Debug)]
+pub(super) struct MinioPolicy {
+    pub(super) statements: Vec<MinioStatement>,
+    /// The number of substring searches that one evaluation may need.
+    pub(super) searches: usize,
+}
+
+/// Returns the unparsed statements of a document.
+pub(super) fn statements_of(text: &str) -> Result<Vec<Fields>, MalformedPolicy> {
+    let mut statements = Vec::new();
+    for statement in parse_document(text, PolicyKind::Identity)?.0 {
+        statements.extend(Fields::split(statement)?);
+    }
+    Ok(statements)
+}
+
+impl MinioPolicy {
+    pub(super) fn parse(text: &str) -> Result<Self, MalformedPolicy> {
+        let mut statements: Vec<MinioStatement> = Vec::new();
+        for fields in statements_of(text)? {
+            statements.extend(MinioStatement::parse(fields)?);
+        }
+        Ok(Self { searches: statements.iter().map(|it| it.base.searches()).sum(), statements })
+    }
+
+    /// Evaluates a request for which MinIO checks the action `name`.
+    pub(super) fn evaluate(&self, query: &PolicyQuery<'_>, name: &str) -> PolicyDecision {
+        let action = query.action.to_ascii_lowercase();
+        let query = PolicyQuery { action: &action, ..*query };
+        let mut decision = PolicyDecision::Silent;
+        for statement in self.statements.iter().filter(|it| it.applies(&query, name)) {
+            if statement.base.effect == Effect::Deny {
+                return PolicyDecision::Denied;
+            }
+            decision = PolicyDecision::Allowed;
+        }
+        decision
+    }
+}
