@@ -16,6 +16,8 @@ use quorate_registry::{BucketRecord, Principal, Registry};
 use super::error::{Kind, KvError};
 use super::route::{Operation, Route};
 
+const SCAN_VALUES: &str = "kv:ScanValues";
+
 /// Returns the bucket if the caller may perform the operation of `route`.
 ///
 /// # Errors
@@ -38,7 +40,12 @@ pub(super) fn authorize(
                 return Err(no_grant());
             }
             if !caller.has_all_rights() {
-                check_listing(caller, &route.bucket, request, call())?;
+                check_listing(
+                    caller,
+                    &route.bucket,
+                    request,
+                    call().with_resource_account(&bucket.owner.0),
+                )?;
             }
         }
         _ => authorize_key(caller, &bucket, (operation, &route.key), call)?,
@@ -62,7 +69,12 @@ pub(super) fn authorize_key(
     if caller.has_all_rights() {
         return Ok(());
     }
-    require(caller, operation.action(), &format!("{}/{key}", bucket.name), &call())
+    require(
+        caller,
+        operation.action(),
+        &format!("{}/{key}", bucket.name),
+        &call().with_resource_account(&bucket.owner.0),
+    )
 }
 
 /// Checks that the caller's policies allow `action` on a bucket or on `BUCKET/KEY`.
@@ -97,13 +109,27 @@ fn check_listing(
     request: &RequestParts,
     mut call: CallContext,
 ) -> Result<(), KvError> {
-    if let Some(prefix) = request.query.get("prefix") {
-        call = call.with("s3:prefix", prefix);
+    for (parameter, key) in [("prefix", "s3:prefix"), ("delimiter", "s3:delimiter")] {
+        if let Some(value) = request.query.get(parameter) {
+            call = call.with(key, value);
+        }
     }
     require(caller, Operation::Scan.action(), bucket, &call)?;
-    // A policy may deny single keys, so the values of a page need an action on the whole bucket.
-    if request.query.get("values").is_some_and(|values| values != "false") {
-        require(caller, "kv:ScanValues", bucket, &call)?;
+    if request.query.get("values").is_none_or(|values| values == "false") {
+        return Ok(());
     }
-    Ok(())
+    require(caller, SCAN_VALUES, bucket, &call)?;
+    // Waiting readers share their pages, so the whole range is authorized instead of each entry.
+    let prefix = request.query.get("prefix").unwrap_or_default();
+    let range = format!("{S3_ARN_PREFIX}{bucket}/{prefix}");
+    let is_withheld = |action: &&str| caller.withholds_under(action, &range, &call);
+    let Some(action) = [Operation::Get.action(), SCAN_VALUES].into_iter().find(is_withheld) else {
+        return Ok(());
+    };
+    let message = format!(
+        "access denied: the policies of {} withhold {action} on some keys that start with \
+         '{prefix}'; use another prefix, or scan without values and read the keys in a batch",
+        caller.arn()
+    );
+    Err(KvError::new(Kind::AccessDenied, message))
 }

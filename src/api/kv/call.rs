@@ -6,6 +6,7 @@ use quorate_base::types::Key;
 use quorate_catalog::{Catalog, CatalogError, KvState, KvWrite, KvWriteError};
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_network::http::Caller;
+use quorate_network::signature::RequestParts;
 use quorate_registry::identities::CallContext;
 use quorate_registry::{BucketRecord, Principal};
 use quorate_sync::events::WatchHub;
@@ -24,6 +25,7 @@ pub(super) struct Call<'a> {
     pub(super) hub: Option<&'a WatchHub>,
     pub(super) principal: &'a Principal,
     pub(super) caller: Option<Caller>,
+    pub(super) request: &'a RequestParts,
     pub(super) bucket: &'a BucketRecord,
     pub(super) level: Level,
 }
@@ -50,7 +52,7 @@ impl Call<'_> {
     /// # Errors
     /// Returns `access_denied`.
     pub(super) fn authorize(&self, operation: Operation, key: &Key) -> Result<(), KvError> {
-        let call = || CallContext::new(self.clock.wall(), self.caller);
+        let call = || CallContext::new(self.clock.wall(), self.caller).with_request(self.request);
         access::authorize_key(self.principal, self.bucket, (operation, key.as_str()), call)
     }
 

@@ -205,7 +205,7 @@ impl KvFrontend {
         let Authenticated { credential, payload } = self.authenticate(&request_parts, caller)?;
         audit::principal(&credential);
         request::check(route.operation, &request_parts)?;
-        let call = || CallContext::new(shared.clock.wall(), caller);
+        let call = || CallContext::new(shared.clock.wall(), caller).with_request(&request_parts);
         let (account, kind) = (Some(credential.account()), request_kind(route.operation));
         if route.operation == Operation::CreateBucket {
             self.limiter.admit(Tenants::new(account, None), kind)?;
@@ -261,6 +261,7 @@ impl KvFrontend {
             hub: self.watch_hub.as_ref(),
             principal: &request.credential,
             caller: request.caller,
+            request: &request.request_parts,
             bucket: &request.bucket,
             level: request::level(&request.request_parts, &request.bucket)?,
         })
@@ -352,7 +353,7 @@ impl KvFrontend {
         let reply = self.waiting.wait(source, group, (conditions.if_none_match, wait)).await;
         // The caller may have lost its permissions in the meantime.
         let credential = self.authenticate(parts, *caller)?.credential;
-        let now = || CallContext::new(self.shared.clock.wall(), *caller);
+        let now = || CallContext::new(self.shared.clock.wall(), *caller).with_request(parts);
         access::authorize(call.catalog.registry(), &credential, (route, parts), now)?;
         finish_read(call, route.operation, reply?)
     }

@@ -52,7 +52,8 @@ pub(super) fn incremented(value: i128, amount: i64) -> Result<i128, KvWriteError
         return Ok(sum);
     }
     Err(KvWriteError::LimitExceeded {
-        reason: format!("adding {amount} to {value} would exceed the range of a 64-bit counter"),
+        // The writer may lack the permission to read the value.
+        reason: format!("adding {amount} would exceed the range of a 64-bit counter"),
     })
 }
 
