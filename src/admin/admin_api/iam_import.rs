@@ -28,7 +28,7 @@ pub struct IamImportRequest {
 pub struct ImportedPolicy {
     /// The policy name.
     pub name: String,
-    /// The JSON text of the policy. Its `admin:` actions are translated into IAM actions.
+    /// The JSON text of the policy, in MinIO's dialect.
     pub document: String,
 }
 
