@@ -47,6 +47,9 @@ impl S3Port {
         health: Arc<dyn Health>,
         federation: Arc<Federation>,
     ) -> Self {
+        if extensions.s3.private_buckets {
+            node.registry().create_private_buckets();
+        }
         let entropy = &node.environment().entropy;
         let clock: Arc<dyn Clock> = Arc::new(AgreedClock {
             own: Arc::clone(&node.environment().clock),

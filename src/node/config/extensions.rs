@@ -14,7 +14,7 @@ use quorate_api::s3::IgnoredHeader;
 
 use super::oidc::OidcExtensions;
 use super::sections::Config;
-use super::values::list;
+use super::values::{flag, list};
 
 /// All settings of one node.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -44,6 +44,9 @@ pub struct S3Extensions {
     /// Unknown `x-amz-*` request headers that are ignored instead of rejected.
     #[serde(deserialize_with = "list")]
     pub ignored_headers: Vec<IgnoredHeader>,
+    /// Whether new buckets have ACLs disabled and public access blocked.
+    #[serde(deserialize_with = "flag")]
+    pub private_buckets: bool,
 }
 
 impl Extensions {
@@ -59,6 +62,7 @@ impl Extensions {
         let names: Vec<&str> = self.s3.ignored_headers.iter().map(IgnoredHeader::as_str).collect();
         vec![
             ("s3.ignored_headers", names.join(", ")),
+            ("s3.private_buckets", self.s3.private_buckets.to_string()),
             ("oidc.console_userinfo", self.oidc.console_userinfo.as_str().to_owned()),
         ]
     }
