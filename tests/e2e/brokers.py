@@ -52,6 +52,11 @@ offsets.topic.replication.factor=1
         user = f"SCRAM-SHA-512=[name=writer,password={PASSWORD}]"
         run([*self._java, "kafka.tools.StorageTool", *storage, "--add-scram", user])
 
+    def configure(self, kind: str, name: str, setting: str) -> None:
+        """Changes a setting of a client or a topic on the running broker."""
+        command = [*self._java, "kafka.admin.ConfigCommand", "--bootstrap-server", f"127.0.0.1:{self.port}", "--alter"]
+        run([*command, "--entity-type", kind, "--entity-name", name, "--add-config", setting])
+
     def started(self) -> contextlib.AbstractContextManager[None]:
         """Runs the broker."""
         log = self.folder / "log"

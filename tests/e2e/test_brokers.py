@@ -1,12 +1,14 @@
 """The delivery of events to real Kafka, NATS and RabbitMQ servers."""
 
 import base64
+import concurrent.futures
 import json
+import pathlib
 
 import pytest
 
 from brokers import LOGIN, PASSWORD, Kafka, Nats, NatsClient, RabbitMq
-from cluster import until
+from cluster import Node, until
 from issuer import certificates
 from receivers import DELIVERY_SECONDS, object_of, subscribe, target, wait_for_target
 
@@ -84,6 +86,37 @@ def test_kafka_receives_the_events_from_before_its_start_and_after_its_crash(nod
     with server.started():
         consume([1, 2, 3])
     assert sorted(key for key, _ in partitions) == [f"{bucket}/{key}" for key in KEYS]
+
+
+@pytest.mark.needs("kafka")
+@pytest.mark.parametrize(
+    ("rate", "message_bytes", "count"),
+    [(20_000, 1 << 20, 600), (1_000, 1 << 20, 40), (5_000, 1_500, 100)],
+    ids=["short-throttles", "long-throttles", "small-batches"],
+)
+def test_a_kafka_quota_delays_events_without_duplicating_them(
+    node: Node, tmp_path: pathlib.Path, rate: int, message_bytes: int, count: int
+) -> None:
+    kafka, server, s3, received = pytest.importorskip("kafka"), Kafka(tmp_path), node.s3(), []
+    with server.started():
+        bucket = subscribe(node, f"kafka://127.0.0.1:{server.port}/events")
+        until(lambda: node.cli("target", "test", bucket, check=False).returncode == 0, 60, lambda: "no topic")
+        server.configure("clients", "quorate", f"producer_byte_rate={rate}")
+        server.configure("topics", "events", f"max.message.bytes={message_bytes}")
+        address = f"127.0.0.1:{server.port}"
+        consumer = kafka.KafkaConsumer("events", bootstrap_servers=address, auto_offset_reset="earliest")
+
+        def fetch() -> bool:
+            received.extend(it.key for batch in consumer.poll(1000).values() for it in batch if it.key)
+            assert len(received) == len(set(received))
+            return len(received) == count
+
+        with concurrent.futures.ThreadPoolExecutor(16) as pool:
+            list(pool.map(lambda n: s3.put_object(Bucket=bucket, Key=str(n), Body=b""), range(count)))
+        until(fetch, 2 * DELIVERY_SECONDS, lambda: f"received {len(received)}")
+        wait_for_target(node, bucket, lambda it: it["pending"] == 0)
+        assert fetch()
+        consumer.close()
 
 
 @needs_nats

@@ -30,7 +30,10 @@ pub(super) struct Brokers {
 impl BrokerConnector for Brokers {
     async fn connect(&self, target: &Target) -> Result<Arc<dyn Publisher>, PublishError> {
         match target.url.protocol() {
-            Protocol::Kafka => Ok(Arc::new(Box::pin(kafka::Producer::connect(target)).await?)),
+            Protocol::Kafka => {
+                let clock = Arc::clone(&self.clock);
+                Ok(Arc::new(Box::pin(kafka::Producer::connect(target, clock)).await?))
+            }
             Protocol::Nats => {
                 let clock = Arc::clone(&self.clock);
                 Ok(Arc::new(Box::pin(nats::Producer::connect(target, clock)).await?))
