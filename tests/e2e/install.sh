@@ -99,7 +99,9 @@ install_tables() {
 
 install_awscli2() { from_conda awscli2 bin/aws awscli=2.36; }
 install_axe() { from_npm "$SDKS/axe" axe-core@4; }
+install_bubblewrap() { from_debian bwrap bubblewrap; }
 install_chromium() { [[ -n ${E2E_CHROMIUM:-} ]] || from_debian chromium; }
+install_garage() { from_conda garage bin/garage garage=2.2; }
 install_helm() { from_conda helm bin/helm kubernetes-helm=4.2.0; }
 install_iproute2() { from_debian tc iproute2; }
 install_kubernetes() { from_conda kubernetes bin/kube-apiserver kubernetes-server=1.34 etcd; }
@@ -108,12 +110,14 @@ install_minio() { from_conda minio-server bin/minio minio-server=2025; }
 install_nats() { unpack_debian nats nats-server; }
 install_openldap() { unpack_debian openldap slapd; }
 install_opentofu() { from_conda opentofu bin/tofu opentofu=1 terraform-provider-aws=6; }
+install_powertools() { from_pypi e2e-sdks/powertools 'aws-lambda-powertools[parser]>=3.20,<4'; }
 install_proxies() { unpack_debian proxies caddy haproxy nginx; }
 install_qemu() { from_debian qemu-x86_64 qemu-user; }
 install_rabbitmq() { from_conda rabbitmq lib/rabbitmq rabbitmq-server=4.2; }
 install_restic() { from_debian restic; }
 install_s3fs() { from_debian s3fs; }
 install_seaweedfs() { from_conda seaweedfs bin/weed seaweedfs=4.18; }
+install_tinyproxy() { unpack_debian tinyproxy tinyproxy-bin; }
 install_vault() { command -v vault >/dev/null || from_conda vault bin/vault vault=2; }
 
 install_javascript_sdk() {

@@ -8,6 +8,12 @@ use quorate_catalog::{PendingChange, Requester, VersionId};
 use quorate_network::signature::{dates, percent};
 use quorate_registry::{BucketRecord, PayloadFormat};
 
+/// The principal and the source address of an event that no client caused, as Amazon S3 reports
+/// them. Parsers such as AWS Powertools accept no other address that is not an IP address.
+const SERVICE_NAME: &str = "s3.amazonaws.com";
+/// The principal of an unsigned request.
+const ANONYMOUS: &str = "Anonymous";
+
 /// The layout of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordStyle {
@@ -94,8 +100,7 @@ impl<'a> EventRecord<'a> {
     /// Returns one element of `Records`.
     #[must_use]
     pub fn to_json(&self, style: RecordStyle) -> Value {
-        let unknown = Requester::default();
-        let requester = self.requester.unwrap_or(&unknown);
+        let requester = self.requester_for(style);
         let mut record = json!({
             "eventVersion": "2.1",
             "eventSource": "aws:s3",
@@ -130,6 +135,23 @@ impl<'a> EventRecord<'a> {
                 json!({ "host": requester.address, "port": "", "userAgent": requester.user_agent });
         }
         record
+    }
+
+    /// Returns the requester. The layout of Amazon S3 has no empty fields.
+    fn requester_for(&self, style: RecordStyle) -> Requester {
+        let mut requester = self.requester.cloned().unwrap_or_default();
+        if style == RecordStyle::Aws {
+            let principal = if self.requester.is_some() { ANONYMOUS } else { SERVICE_NAME };
+            let fill = |field: &mut String, default: &str| {
+                if field.is_empty() {
+                    field.push_str(default);
+                }
+            };
+            fill(&mut requester.principal, principal);
+            fill(&mut requester.address, SERVICE_NAME);
+            fill(&mut requester.request_id, &format!("{:016X}", self.sequencer));
+        }
+        requester
     }
 
     fn object(&self, style: RecordStyle) -> Value {
