@@ -253,3 +253,15 @@ def test_a_bucket_with_an_open_upload_and_no_object_can_be_deleted_after_the_abo
     clients[0].abort_multipart_upload(**upload)
 
     clients[1].delete_bucket(Bucket=upload["Bucket"])
+
+
+def test_an_abort_can_be_repeated_but_never_succeeds_for_a_completed_upload(clients: list, upload: dict) -> None:
+    for client in clients:
+        assert client.abort_multipart_upload(**upload)["ResponseMetadata"]["HTTPStatusCode"] == 204
+    with refused("NoSuchUpload", status=404):
+        clients[0].abort_multipart_upload(**{**upload, "Key": "other"})
+
+    upload = {**upload, "UploadId": clients[0].create_multipart_upload(Bucket=upload["Bucket"], Key="k")["UploadId"]}
+    clients[0].complete_multipart_upload(**upload, MultipartUpload={"Parts": put_parts(clients, upload, {1: b"x"})})
+    with refused("NoSuchUpload", status=404):
+        clients[1].abort_multipart_upload(**upload)

@@ -17,10 +17,10 @@ const POLL_BACKOFF: ExponentialBackoff =
 
 impl Uploads<'_> {
     /// Aborts an open upload. After a successful abort the upload cannot be completed, unless the
-    /// bucket uses a sloppy quorum.
+    /// bucket uses a sloppy quorum. Repeating an abort succeeds while the upload's row is retained.
     ///
     /// # Errors
-    /// Returns [`CatalogError::NoSuchUpload`] if the upload is not open, or
+    /// Returns [`CatalogError::NoSuchUpload`] if the upload is unknown or completed, or
     /// [`CatalogError::Unavailable`] if a concurrent completion may still create the object.
     pub async fn abort(
         self,
@@ -42,7 +42,8 @@ impl Uploads<'_> {
                 return Err(error);
             }
         }
-        if !matches!(state, UploadState::Open) {
+        // A repeated abort writes the row again, because the first write may have missed its quorum.
+        if !matches!(state, UploadState::Open | UploadState::Aborted) {
             return Err(CatalogError::NoSuchUpload);
         }
         let kind = UploadKind::Upload { initiated, object, state: UploadState::Aborted };

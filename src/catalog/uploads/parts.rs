@@ -178,6 +178,25 @@ impl Uploads<'_> {
         }
     }
 
+    /// Works like [`Self::get_as_created`], but also finds an aborted upload.
+    ///
+    /// # Errors
+    /// Returns [`CatalogError::NoSuchUpload`] if the upload does not exist.
+    #[doc(hidden)]
+    pub async fn get_in_any_state(
+        self,
+        bucket: &BucketRecord,
+        key: &Key,
+        upload: UploadId,
+    ) -> Result<UploadSummary, CatalogError> {
+        match self.read_upload(bucket, key, upload).await?.0.kind {
+            UploadKind::Upload { initiated, object, .. } => {
+                Ok(UploadSummary { key: key.clone(), upload, initiated, object })
+            }
+            _ => Err(CatalogError::NoSuchUpload),
+        }
+    }
+
     /// Stores a part, replacing any part with the same number.
     ///
     /// # Errors

@@ -94,4 +94,20 @@ impl Call {
         let access = self.access.with_upload(UploadCreation::from_summary(&found))?;
         Ok((Self { access, ..self }, found))
     }
+
+    /// Works like [`Call::authorize_upload`], but also accepts an aborted upload, because clients repeat
+    /// an abort.
+    ///
+    /// # Errors
+    /// Returns `NoSuchUpload`, `AccessDenied` or a catalog error.
+    pub(crate) async fn authorize_abort(
+        self,
+        key: &Key,
+        upload: UploadId,
+    ) -> Result<Self, S3Error> {
+        let bucket = self.access.target()?.bucket_for_lookup();
+        let found = self.catalog().uploads().get_in_any_state(bucket, key, upload).await?;
+        let access = self.access.with_upload(UploadCreation::from_summary(&found))?;
+        Ok(Self { access, ..self })
+    }
 }

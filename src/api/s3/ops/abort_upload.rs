@@ -24,7 +24,7 @@ impl AbortMultipartUpload {
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
-        let (call, _) = call.authorize_upload(&self.key, self.upload).await?;
+        let call = call.authorize_abort(&self.key, self.upload).await?;
         let served = call.catalog().uploads().abort(call.bucket()?, &self.key, self.upload).await?;
         let mut reply = reply::empty(StatusCode::NO_CONTENT);
         reply::served(&mut reply, served);
