@@ -118,6 +118,12 @@ start_node() {
     local clean=() name
     while IFS= read -r name; do clean+=(-u "$name"); done \
         < <(compgen -e | grep '^QUORATE_.*__' || true)
+    if [[ -s "$LOCAL/root-key-id" ]]; then
+        while IFS= read -r name; do clean+=(-u "$name"); done \
+            < <(compgen -e | grep -E '^(QUORATE_ROOT_|MINIO_(ROOT_|ACCESS_KEY|SECRET_KEY))' || true)
+        clean+=("QUORATE_ROOT_ACCESS_KEY_ID_FILE=$LOCAL/root-key-id")
+        clean+=("QUORATE_ROOT_SECRET_ACCESS_KEY_FILE=$LOCAL/root-secret")
+    fi
     env "${clean[@]}" setsid --fork bash -c 'echo $$ >"$1"; exec "$2" server --config "$3"' \
         quorate-start "$dir/pid" "$BIN" "$dir/quorate.toml" >>"$dir/log" 2>&1 </dev/null
 }
@@ -194,9 +200,11 @@ found_cluster() {
     # A start that was broken off may have got this far: then this changes nothing.
     "$BIN" cluster init --expect "$n" >/dev/null
     wait_healthy 1 ready
-    key_id="QK$(random_hex 9 | tr a-f A-F)"
-    secret=$(random_hex 20)
-    "$BIN" key create local --access-key-id "$key_id" --secret-access-key "$secret" >/dev/null
+    key_id=$(<"$LOCAL/root-key-id")
+    secret=$(<"$LOCAL/root-secret")
+    # The nodes have created the root credential, unless their release has none.
+    [[ "$("$BIN" key list)" == *"$key_id"* ]] ||
+        "$BIN" key create local --access-key-id "$key_id" --secret-access-key "$secret" >/dev/null
     write_env "$key_id" "$secret"
 }
 
@@ -261,6 +269,10 @@ start() {
     for name in secret admin-token; do
         [[ -s "$LOCAL/$name" ]] || (umask 077 && random_hex 32 >"$LOCAL/$name")
     done
+    if [[ ! -s "$LOCAL/cluster.env" && ! -s "$LOCAL/root-key-id" ]]; then
+        (umask 077 && random_hex 20 >"$LOCAL/root-secret")
+        echo "QK$(random_hex 9 | tr a-f A-F)" >"$LOCAL/root-key-id"
+    fi
     local up=0
     for ((i = 1; i <= n; i++)); do
         if running "$i" >/dev/null; then up=$((up + 1)); fi

@@ -58,6 +58,18 @@ const REPLICATION_DELAY: Duration = Duration::from_millis(100);
 /// A segment, and the live replicas that have not been queried for it yet.
 type PendingCount = (CountedKeys, std::vec::IntoIter<NodeId>);
 
+/// The result of counting a bucket.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct BucketContents {
+    /// The usage as quotas count it, in which each key-value entry is an object.
+    pub usage: Usage,
+    /// The part of `usage.objects` that belongs to the key-value API.
+    pub values: StorageAmount,
+    /// Whether every shard was counted. Otherwise the amounts are lower bounds.
+    pub is_complete: bool,
+}
+
 impl Catalog {
     /// Reserves `amount_needed` against the quotas of the bucket and of its owner.
     ///
@@ -251,10 +263,34 @@ impl Catalog {
     /// was counted.
     #[doc(hidden)]
     pub async fn recent_usage_of(&self, bucket: &Arc<BucketRecord>) -> (Usage, bool) {
-        let responses = self.query_usage(std::slice::from_ref(bucket), COUNT_AGE_MAX).await;
-        let is_complete = responses.iter().all(|(_, counted)| counted.is_some());
-        let usage = responses.into_iter().filter_map(|(_, counted)| Some(counted?.usage())).sum();
-        (usage, is_complete)
+        let contents = self.recent_contents_of(bucket).await;
+        (contents.usage, contents.is_complete)
+    }
+
+    /// Returns a bucket's contents from counts that may be a few seconds old.
+    #[doc(hidden)]
+    pub async fn recent_contents_of(&self, bucket: &Arc<BucketRecord>) -> BucketContents {
+        self.count_contents(bucket, COUNT_AGE_MAX).await
+    }
+
+    /// Returns a bucket's current contents.
+    #[doc(hidden)]
+    pub async fn contents_of(&self, bucket: &Arc<BucketRecord>) -> BucketContents {
+        self.count_contents(bucket, Duration::ZERO).await
+    }
+
+    async fn count_contents(
+        &self,
+        bucket: &Arc<BucketRecord>,
+        age_max: Duration,
+    ) -> BucketContents {
+        let responses = self.query_usage(std::slice::from_ref(bucket), age_max).await;
+        let counts = || responses.iter().filter_map(|(_, counted)| *counted);
+        BucketContents {
+            usage: counts().map(ShardUsage::usage).sum(),
+            values: counts().map(|counted| counted.values).sum(),
+            is_complete: counts().count() == responses.len(),
+        }
     }
 
     /// Returns the number and total size of a bucket's objects. Shards whose replica does not
@@ -266,14 +302,12 @@ impl Catalog {
     /// Returns the part of a bucket's usage that belongs to the key-value API, with the number of
     /// keys as the number of objects. Shards whose replica does not respond are omitted.
     pub async fn value_usage_of(&self, bucket: &Arc<BucketRecord>) -> StorageAmount {
-        let responses = self.query_usage(std::slice::from_ref(bucket), COUNT_AGE_MAX).await;
-        responses.into_iter().filter_map(|(_, counted)| Some(counted?.values)).sum()
+        self.recent_contents_of(bucket).await.values
     }
 
     /// Returns the usage of a bucket's objects, values and open uploads. Shards whose replica does not
     /// respond are omitted.
     pub async fn usage_of(&self, bucket: &Arc<BucketRecord>) -> Usage {
-        let responses = self.query_usage(std::slice::from_ref(bucket), Duration::ZERO).await;
-        responses.into_iter().filter_map(|(_, counted)| Some(counted?.usage())).sum()
+        self.contents_of(bucket).await.usage
     }
 }

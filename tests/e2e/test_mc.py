@@ -298,7 +298,7 @@ def test_what_is_not_served_is_refused_by_name(mc, tmp_path):
         ("ilm", "rule", "add", "--transition-days", "1", "--transition-tier", "T", "q/refusals"): "XML",
         ("sql", "--query", "select * from S3Object", "q/refusals/k.csv"): "select",
         ("admin", "config", "get", "q", "region"): "quorate status",
-        ("quota", "set", "q/refusals", "--size", "1GiB"): "quorate status",
+        ("quota", "set", "q/refusals", "--size", "1GiB"): "quorate bucket set",
     }.items():
         assert word in mc.refused(*command)
 

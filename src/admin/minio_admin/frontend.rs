@@ -26,7 +26,7 @@ use super::error::{ApiError, Code};
 use super::info::{self, ClusterView};
 use super::operation::{Handler, Operation, PATH_PREFIX};
 use super::policies::Direction;
-use super::{access_keys, groups, metrics, policies, users};
+use super::{access_keys, buckets, groups, metrics, policies, users};
 
 /// Maximum size of a request body, in bytes.
 const BODY_BYTES_MAX: usize = 256 << 10;
@@ -231,6 +231,9 @@ impl MinioAdminFrontend {
             Handler::ListKeys => access_keys::list(call).map(Some),
             Handler::ListKeysOfUsers => access_keys::list_of_users(call).map(Some),
             Handler::DeleteKey => access_keys::delete(call).await.map(empty),
+            Handler::DataUsage => buckets::usage(call, &self.catalog, now).await.map(Some),
+            Handler::GetQuota => buckets::quota(call).map(Some),
+            Handler::SetQuota => buckets::set_quota(call).await.map(empty),
             Handler::ClusterInfo => {
                 if *call.principal.account() != Registry::root_account() {
                     let message = "Access Denied: only the account of the cluster's root credential \

@@ -1,14 +1,12 @@
 //! The `info` operation, which describes the cluster for `mc admin info`.
 
 use async_trait::async_trait;
-use futures_util::{StreamExt as _, stream};
 use serde_json::{Value, json};
 
 use quorate_catalog::Catalog;
 use quorate_registry::settings::StorageAmount;
 
-/// Maximum number of buckets whose usage is queried at the same time.
-const USAGE_QUERIES_MAX: usize = 8;
+use super::buckets::count_objects;
 
 /// The source of the cluster's state. The node implements this trait.
 #[async_trait]
@@ -45,11 +43,7 @@ pub(super) async fn describe(cluster: &dyn ClusterView, catalog: &Catalog) -> Va
     let summary = cluster.summary().await;
     let buckets = catalog.registry().buckets();
     let bucket_count = buckets.len();
-    let amounts: Vec<StorageAmount> = stream::iter(0..bucket_count)
-        .map(|index| catalog.amount_in(&buckets[index]))
-        .buffer_unordered(USAGE_QUERIES_MAX)
-        .collect()
-        .await;
+    let amounts = count_objects(catalog, &buckets).await;
     let total =
         |part: fn(&StorageAmount) -> u64| amounts.iter().map(part).fold(0, u64::saturating_add);
     let state = |is_up: bool| if is_up { "online" } else { "offline" };

@@ -1,6 +1,6 @@
-//! The identity operations of MinIO's admin API, which `mc admin` and the MinIO SDKs use. The
-//! frontend stores nothing of its own: it translates each request into IAM actions on the caller's
-//! account.
+//! The identity, usage and quota operations of MinIO's admin API, which `mc` and the MinIO SDKs use.
+//! The frontend stores nothing of its own: it translates each request into IAM actions on the
+//! caller's account.
 //!
 //! | MinIO | Identity model |
 //! |---|---|
@@ -19,6 +19,7 @@
 //! 5. A request is applied completely or not at all.
 
 mod access_keys;
+mod buckets;
 mod call;
 pub mod changes;
 mod cipher_queue;

@@ -11,8 +11,8 @@ use super::error::{ApiError, Code};
 pub(super) const PATH_PREFIX: &str = "/minio/admin/";
 
 const UNSUPPORTED: &str = "This server is Quorate, which supports only 'mc admin user', 'group', \
-    'policy', 'accesskey' and 'info'. Use the 'quorate' command for other tasks, for example \
-    'quorate status' to inspect the cluster.";
+    'policy', 'accesskey' and 'info', and 'mc quota'. Use the 'quorate' command for other tasks, \
+    for example 'quorate status' to inspect the cluster.";
 
 /// The handler of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +41,9 @@ pub(super) enum Handler {
     ListKeysOfUsers,
     DeleteKey,
     ClusterInfo,
+    DataUsage,
+    GetQuota,
+    SetQuota,
 }
 
 /// The bodies of an operation that are encrypted.
@@ -122,6 +125,9 @@ operations! {
         ["ListAccessKeys"];
     DELETE "delete-service-account" DeleteKey ["accessKey"] Neither ["DeleteAccessKey"];
     GET "info" ClusterInfo ["metrics", "no-cache"] Neither ["GetAccountSummary"];
+    GET "datausageinfo" DataUsage ["capacity"] Neither ["GetDataUsage"];
+    GET "get-bucket-quota" GetQuota ["bucket"] Neither ["GetBucketQuota"];
+    PUT "set-bucket-quota" SetQuota ["bucket"] Neither ["SetBucketQuota"];
 }
 
 impl Operation {
