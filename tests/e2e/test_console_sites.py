@@ -21,6 +21,11 @@ def test_an_operator_adds_and_promotes_a_site_and_sees_it_fail(request, new_clus
     tab.type("Invitation", west.cli("site", "invite").stdout.strip())
     tab.confirm("Add site")
     expect(tab.row("Sites", "west")).to_contain_text("in sync")
+    tab.pictures("sites")
+    count_lines = "it => { const all = new Range(); all.selectNodeContents(it); return all.getClientRects().length; }"
+    for width in (375, 700, 900, 1280):
+        tab.page.set_viewport_size({"width": width, "height": 860})
+        assert tab.page.get_by_text(west.endpoint, exact=True).evaluate(count_lines) == 1, width
 
     tab.press("Promote")
     tab.confirm("Promote")

@@ -1,9 +1,14 @@
 """The console's pages for key-value entries, in Chromium."""
 
+import json
 import secrets
+from collections.abc import Callable
 
 from playwright.sync_api import expect
 
+from browser import Tab
+from cluster import Cluster
+from iam_accounts import Account, allow
 from kv import Kv
 from test_console import MARKUP, ask, at, chromium, new_tab, operator, owner  # noqa: F401
 
@@ -99,3 +104,42 @@ def test_an_edit_in_a_strong_bucket_never_overwrites_an_unseen_value(owner, clus
     assert stranger.put(f"{bucket}-other", "k", b"private").status == 204
     assert ask(cluster.nodes[0], f"/console/kv/v1/{bucket}-other/k", owner.session).status == 403
     assert ask(cluster.nodes[0], f"/console/kv/v1/{bucket}/leader", None).status == 401
+
+
+def test_a_user_with_only_key_value_rights_finds_its_entries(new_tab: Callable[..., Tab], cluster: Cluster) -> None:
+    account = Account(cluster.nodes[0])
+    bucket, key = account.bucket(), account.user("app")
+    account.iam.attach_user_policy(UserName="app", PolicyArn="arn:aws:iam::aws:policy/KeyValueFullAccess")
+    account.s3.put_object(Bucket=bucket, Key="hidden", Body=b"object")
+    Kv(account.node, account.key).put(bucket, "colour", b"green")
+    tab = new_tab(account.node.admin_url).as_owner(key)
+
+    expect(tab.row("Buckets", bucket)).to_contain_text("key-value: read, write")
+    tab.pictures("key-value-user-buckets", 1)
+    tab.follow(bucket)
+    expect(tab.row("Keys", "colour")).to_be_visible()
+    tab.pictures("key-value-user")
+    tab.press("Create counter")
+    tab.type("Key", "visits")
+    tab.confirm("Create")
+    expect(tab.page.get_by_role("button", name="Change")).to_be_visible()
+    tab.go(at("objects", bucket=bucket)).sees("You have no permissions on the objects")
+
+    def view(path: str = "") -> object:
+        return json.loads(ask(account.node, f"/console/api/buckets{path}", tab.session).data)
+
+    assert [view(f"/{bucket}")[field] for field in ("holds", "objects", "open_uploads")] == [None] * 3
+    account.bucket()
+    tab = new_tab(account.node.admin_url).as_owner(account.user("one", allow("kv:ListKeys", f"arn:aws:s3:::{bucket}")))
+    assert [(it["name"], it["rights"], it["value_rights"]) for it in view()] == [(bucket, [], ["read"])]
+
+
+def test_entries_are_neither_called_objects_nor_linearizable(operator: Tab, cluster: Cluster, bucket: str) -> None:
+    for number in range(10):
+        Kv(cluster.nodes[0]).put(bucket, f"key-{number}", b"1", w=3)
+
+    operator.go(at("objects", bucket=bucket)).sees("This bucket has no objects")
+    expect(operator.page.locator(".summary")).to_contain_text("0 objects, 0 B · 10 key-value entries")
+    operator.pictures("only-entries")
+    operator.go(at("settings", bucket=bucket)).sees("key-value entries are not linearizable")
+    operator.pictures("guarantee")

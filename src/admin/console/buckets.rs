@@ -13,6 +13,7 @@ use axum::extract::{Path, State};
 use futures_util::future::join_all;
 use serde::Serialize;
 
+use quorate_catalog::BucketContents;
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{
     KvMode, OpenUploads, Quota, RateLimits, Right, StorageAmount, StorageClass,
@@ -45,15 +46,15 @@ pub(super) struct BucketView {
     quota: Quota,
     rate_limits: RateLimits,
     /// Current usage. It is returned for a single bucket but not in listings.
-    holds: Option<StorageAmount>,
-    /// The bucket's incomplete multipart uploads. Like `holds`, this is returned only for a single
-    /// bucket.
-    open_uploads: Option<OpenUploads>,
+    #[serde(flatten)]
+    usage: UsageView,
     /// Name of the credential that signs the session's requests, or `None` if no credential has
     /// access.
     used_as: Option<String>,
     /// Permissions of that credential on the bucket.
     rights: Vec<Right>,
+    /// Permissions of that credential on the bucket's key-value entries.
+    value_rights: Vec<Right>,
 }
 
 /// Returns the credential that an operator's requests use for `bucket`: the bucket owner's
@@ -98,15 +99,16 @@ impl ConsoleState {
     /// if the session has no access to it.
     fn view(&self, permissions: Option<&Permissions>, bucket: &BucketRecord) -> Option<BucketView> {
         let (used_as, rights) = match permissions {
-            Some(permissions) => {
-                let rights = Some(permissions.rights(bucket)).filter(|it| !it.is_empty())?;
-                (Some(permissions.name().to_owned()), rights)
-            }
+            Some(permissions) => (Some(permissions.name().to_owned()), permissions.rights(bucket)),
             None => match operator_credential(self.config.catalog.registry(), bucket) {
                 Some(key) => (Some(key.name.clone()), account_rights(bucket, &key.account)),
                 None => (None, Vec::new()),
             },
         };
+        let value_rights = permissions.map_or_else(|| rights.clone(), |it| it.value_rights(bucket));
+        if permissions.is_some() && rights.is_empty() && value_rights.is_empty() {
+            return None;
+        }
         Some(BucketView {
             name: bucket.name.to_string(),
             created_unix_ms: bucket.created.0,
@@ -124,10 +126,10 @@ impl ConsoleState {
             is_public: bucket.settings.is_open(),
             quota: bucket.settings.quota,
             rate_limits: bucket.settings.rate_limits,
-            holds: None,
-            open_uploads: None,
+            usage: UsageView::default(),
             used_as,
             rights,
+            value_rights,
         })
     }
 }
@@ -155,18 +157,43 @@ pub(super) async fn get_bucket(
     let bucket = catalog.registry().bucket(&name).ok_or_else(missing)?;
     let permissions = shared.permissions(&principal)?;
     let view = shared.view(permissions.as_ref(), &bucket).ok_or_else(missing)?;
-    let may_see_usage = permissions.is_none_or(|permissions| permissions.may_see_usage(&bucket));
-    let usage = if may_see_usage { Some(catalog.usage_of(&bucket).await) } else { None };
-    let (holds, open_uploads) = usage.map(|usage| (usage.objects, usage.open_uploads)).unzip();
-    Ok(Json(BucketView { holds, open_uploads, ..view }))
+    let usage = UsageView::of(permissions.as_ref(), &bucket, catalog.contents_of(&bucket)).await;
+    Ok(Json(BucketView { usage: usage.unwrap_or_default(), ..view }))
 }
 
-/// The usage of one bucket in the bucket list.
-#[derive(Serialize)]
+/// The usage of one bucket. An amount is `None` if the session may not see it.
+#[derive(Default, Serialize)]
 pub(super) struct UsageView {
-    holds: StorageAmount,
+    /// The objects and the key-value entries together, as quotas count them.
+    holds: Option<StorageAmount>,
+    objects: Option<StorageAmount>,
+    values: Option<StorageAmount>,
+    open_uploads: Option<OpenUploads>,
     /// Whether every shard was counted. Otherwise the amounts are lower bounds.
     is_complete: bool,
+}
+
+impl UsageView {
+    /// Awaits `count` if a session with these permissions may see a part of its result.
+    async fn of(
+        permissions: Option<&Permissions>,
+        bucket: &BucketRecord,
+        count: impl Future<Output = BucketContents>,
+    ) -> Option<Self> {
+        let sees_objects = permissions.is_none_or(|it| it.may_see_usage(bucket));
+        let sees_values = permissions.is_none_or(|it| it.may_see_value_usage(bucket));
+        if !sees_objects && !sees_values {
+            return None;
+        }
+        let BucketContents { usage, values, is_complete, .. } = count.await;
+        Some(Self {
+            holds: sees_objects.then_some(usage.objects),
+            objects: sees_objects.then_some(usage.objects - values),
+            values: sees_values.then_some(values),
+            open_uploads: sees_objects.then_some(usage.open_uploads),
+            is_complete,
+        })
+    }
 }
 
 /// Returns the usage of the named buckets, and omits those whose usage the session may not see.
@@ -183,11 +210,12 @@ pub(super) async fn usage(
     }
     shared.check_ready()?;
     let (catalog, permissions) = (&shared.config.catalog, shared.permissions(&principal)?);
-    let mut buckets: Vec<_> = names.iter().filter_map(|it| catalog.registry().bucket(it)).collect();
-    buckets.retain(|bucket| permissions.as_ref().is_none_or(|it| it.may_see_usage(bucket)));
+    let buckets: Vec<_> = names.iter().filter_map(|it| catalog.registry().bucket(it)).collect();
+    let permissions = permissions.as_ref();
     let counts = buckets.into_iter().map(|bucket| async move {
-        let (usage, is_complete) = catalog.recent_usage_of(&bucket).await;
-        (bucket.name.to_string(), UsageView { holds: usage.objects, is_complete })
+        let usage =
+            UsageView::of(permissions, &bucket, catalog.recent_contents_of(&bucket)).await?;
+        Some((bucket.name.to_string(), usage))
     });
-    Ok(Json(join_all(counts).await.into_iter().collect()))
+    Ok(Json(join_all(counts).await.into_iter().flatten().collect()))
 }

@@ -14,6 +14,7 @@ use quorate_registry::settings::{Right, Rights};
 use quorate_registry::{BucketRecord, OwnerId, Principal};
 
 const LIST_ACTION: &str = "s3:ListBucket";
+const LIST_KEYS_ACTION: &str = "kv:ListKeys";
 
 /// Returns the permissions that an account has on `bucket`, as its owner or through a grant.
 pub(super) fn account_rights(bucket: &BucketRecord, account: &OwnerId) -> Vec<Right> {
@@ -54,15 +55,48 @@ impl Permissions {
         }
         let name = bucket.name.as_str();
         let may = |action, path: &str| self.allows(bucket, action, path, EvaluationStage::Early);
-        // A pattern matches its own text, so it serves as an example of the keys that it covers.
-        let named = self.named_objects.iter().filter(|(it, _)| it == name || it.contains('*'));
-        let keys: BTreeSet<&str> = named.map(|(_, key)| key.as_str()).chain(["*"]).collect();
+        let paths = self.example_paths(name);
         rights.retain(|right| match right {
             Right::Read => may(LIST_ACTION, name),
-            Right::Write => keys.iter().any(|key| may("s3:PutObject", &format!("{name}/{key}"))),
+            Right::Write => paths.iter().any(|path| may("s3:PutObject", path)),
             Right::Owner => may("s3:PutBucketPolicy", name),
         });
         rights
+    }
+
+    /// Works like [`Self::rights`] for the key-value entries of `bucket`.
+    pub(super) fn value_rights(&self, bucket: &BucketRecord) -> Vec<Right> {
+        let name = bucket.name.as_str();
+        let may =
+            |action: &str, path: &str| self.allows_values(action, path, EvaluationStage::Early);
+        let paths = self.example_paths(name);
+        let mut rights = account_rights(bucket, self.principal.account());
+        rights.retain(|right| match right {
+            Right::Read => may(LIST_KEYS_ACTION, name),
+            Right::Write => paths.iter().any(|path| may("kv:PutValue", path)),
+            Right::Owner => false,
+        });
+        rights
+    }
+
+    /// Returns the patterns in the principal's policies that may apply to a bucket, as `bucket/key`.
+    /// A pattern matches its own text, so it serves as an example of the keys that it covers.
+    fn example_paths(&self, name: &str) -> BTreeSet<String> {
+        let named = self.named_objects.iter().filter(|(it, _)| it == name || it.contains('*'));
+        named.map(|(_, key)| key.as_str()).chain(["*"]).map(|key| format!("{name}/{key}")).collect()
+    }
+
+    /// Works like [`Self::may_see_usage`] for the key-value entries of `bucket`.
+    pub(super) fn may_see_value_usage(&self, bucket: &BucketRecord) -> bool {
+        bucket.lets(self.principal.account(), Right::Read)
+            && self.allows_values(LIST_KEYS_ACTION, bucket.name.as_str(), EvaluationStage::Final)
+    }
+
+    /// Evaluates a `kv:` action, to which the bucket policy does not apply.
+    fn allows_values(&self, action: &str, path: &str, stage: EvaluationStage) -> bool {
+        let (requester, arn) = (self.principal.requester(), format!("{S3_ARN_PREFIX}{path}"));
+        let query = PolicyQuery { requester, action, resource: Some(&arn), facts: self, stage };
+        self.principal.has_all_rights() || self.principal.decide(&query) == PolicyDecision::Allowed
     }
 
     /// Returns whether the principal may list all of `bucket`. A bucket's usage reveals what other

@@ -138,7 +138,7 @@ impl AdminBackend {
             n: bucket.n,
             r: saturating_u8(bucket.level.reads(replicas)),
             w: saturating_u8(bucket.level.writes(replicas)),
-            label: super::levels::describe_level(bucket.level, replicas, bucket.n),
+            label: super::levels::describe_guarantee(bucket, replicas),
             survives: saturating_u8(bucket.level.writes(replicas).saturating_sub(1)),
             write_acks: saturating_u8(bucket.level.writes(replicas)),
             index_shards: bucket.index_shards,

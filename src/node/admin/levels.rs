@@ -1,13 +1,28 @@
 //! Human-readable descriptions of consistency levels.
 
 use quorate_cluster::tables::Level;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::KvMode;
+
+/// Describes the guarantee of a bucket's level, and the cases to which it does not apply.
+pub(super) fn describe_guarantee(bucket: &BucketRecord, replicas: usize) -> String {
+    let is_strong = bucket.level == Level::Strong;
+    let sites = if bucket.settings.is_active_active() { " (within one site)" } else { "" };
+    let values = match bucket.settings.kv {
+        KvMode::Siblings if is_strong => {
+            "; key-value entries are not linearizable and can have siblings"
+        }
+        KvMode::Siblings | KvMode::Strong => "",
+    };
+    format!("{}{sites}{values}", describe_level(bucket.level, replicas, bucket.n))
+}
 
 /// Describes the guarantee of `level`. `n` is the bucket's replication factor, and `replicas` is
 /// the actual number of replicas, which is lower in a cluster with fewer than `n` nodes.
-pub(super) fn describe_level(level: Level, replicas: usize, n: u8) -> String {
+fn describe_level(level: Level, replicas: usize, n: u8) -> String {
     let (r, w) = (level.reads(replicas), level.writes(replicas));
     let guarantee = match (level.overlaps(replicas), level.is_sloppy()) {
-        _ if level == Level::Strong => "linearizable per key, with conditional writes",
+        _ if level == Level::Strong => "objects are linearizable per key, with conditional writes",
         (false, _) => "reads may miss acknowledged writes",
         (true, true) => {
             "reads see acknowledged writes while the replicas are reachable; fallback nodes are \

@@ -2,12 +2,12 @@
 
 import { own } from './api.js';
 import { h } from './dom.js';
-import { bytes, counted } from './format.js';
+import { bytes, count, counted } from './format.js';
 import { backTo, to } from './routes.js';
 import { actions, badge } from './widgets.js';
 
 export const LEVELS = [
-  { value: 'strong', label: 'strong: linearizable; supports versioning, Object Lock and lifecycle rules' },
+  { value: 'strong', label: 'strong: linearizable objects; supports versioning, Object Lock and lifecycle rules' },
   { value: 'strict', label: 'strict: reads return all acknowledged writes' },
   { value: 'all', label: 'all: writes wait for every replica' },
   { value: 'quorum', label: 'quorum: a majority of nodes (sloppy quorum)' },
@@ -18,6 +18,15 @@ export const CLASSES = ['STANDARD', 'REDUCED_REDUNDANCY', 'STANDARD_IA', 'INTELL
 
 export const loadBucket = (name = '') => own('GET', `buckets/${encodeURIComponent(name)}`);
 export const may = (bucket, right) => bucket.rights.includes(right);
+export const mayUseValues = (bucket, right) => bucket.value_rights.includes(right);
+export const hasOnlyValueRights = (bucket) => !bucket.rights.length && bucket.value_rights.length > 0;
+export const entryCount = ({ objects }) => `${count(objects)} key-value ${objects === 1 ? 'entry' : 'entries'}`;
+
+/** Describes the session's permissions. Those on key-value entries are named only if they add to the others. */
+export function permissions(bucket, ofObjects = bucket.rights.join(', ')) {
+  const hasMore = bucket.value_rights.some((right) => !may(bucket, right));
+  return [ofObjects, hasMore && `key-value: ${bucket.value_rights.join(', ')}`].filter(Boolean).join('; ');
+}
 
 export function traits(bucket) {
   return h('span.badges', null, bucket.versioning && badge(bucket.versioning === 'Enabled' ? 'versioning enabled' : 'versioning suspended'),
@@ -41,8 +50,9 @@ export function crumbsTo(page, bucket, key) {
 
 /** One line about the bucket. */
 export function summary(bucket) {
-  const { level, n, holds, open_uploads: open } = bucket;
-  const parts = [level, counted(n, 'replica'), holds && `${counted(holds.objects, 'object')}, ${bytes(holds.bytes)}`,
+  const { level, n, objects, values, open_uploads: open } = bucket;
+  const parts = [level, counted(n, 'replica'), objects && `${counted(objects.objects, 'object')}, ${bytes(objects.bytes)}`,
+    values?.objects && `${entryCount(values)}, ${bytes(values.bytes)}`,
     open?.uploads && `${counted(open.uploads, 'incomplete upload')}, ${bytes(open.bytes)}`];
   return h('p.note.badges.summary', null, parts.filter(Boolean).join(' · '), traits(bucket));
 }

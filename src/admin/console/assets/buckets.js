@@ -1,7 +1,7 @@
 // The buckets that a session sees, and new ones.
 
 import { admin, own, session } from './api.js';
-import { LEVELS, traits } from './bucket.js';
+import { LEVELS, hasOnlyValueRights, permissions, traits } from './bucket.js';
 import { lastStatus } from './cluster.js';
 import { sh } from './commands.js';
 import { ask, tell } from './dialog.js';
@@ -83,23 +83,27 @@ async function create(page) {
 
 function access(bucket) {
   if (session.is_operator) return bucket.used_as ?? badge('no access key', 'warn');
-  return bucket.rights.includes('owner') ? 'full control' : bucket.rights.join(', ');
+  return permissions(bucket, bucket.rights.includes('owner') ? 'full control' : undefined);
 }
 
 /** Formats one amount of a bucket's usage, which is undefined while it is being counted and null if it is unknown. */
-function amount(usage, format) {
+function amount(usage, select, format) {
   if (!usage) return usage === null ? NONE : '…';
-  if (usage.is_complete) return format(usage.holds);
-  return h('span', { title: 'Some nodes did not respond, so the count is incomplete.' }, usage.holds.objects ? `≥ ${format(usage.holds)}` : 'unknown');
+  const number = select(usage);
+  if (number === undefined) return NONE;
+  if (usage.is_complete) return format(number);
+  return h('span', { title: 'Some nodes did not respond, so the count is incomplete.' }, number ? `≥ ${format(number)}` : 'unknown');
 }
 
 function listing(buckets, usage) {
   if (!buckets.length) return empty('No buckets match your search.');
   const limits = (it) => [quota(it.quota), rateLimits(it.rate_limits)].filter((text) => text !== 'none').join(', ') || 'none';
+  const hasValues = buckets.some((it) => usage.get(it.name)?.values?.objects);
   return [table('Buckets', [
-    { title: 'Bucket', kind: 'name prose roomy', cell: (it) => [h('a', { href: to('objects', { bucket: it.name }) }, it.name), ' ', traits(it)] },
-    { title: 'Objects', kind: 'number', cell: (it) => amount(usage.get(it.name), (holds) => count(holds.objects)) },
-    { title: 'Size', kind: 'number', cell: (it) => amount(usage.get(it.name), (holds) => bytes(holds.bytes)) },
+    { title: 'Bucket', kind: 'name prose roomy', cell: (it) => [h('a', { href: to(hasOnlyValueRights(it) ? 'values' : 'objects', { bucket: it.name }) }, it.name), ' ', traits(it)] },
+    { title: 'Objects', kind: 'number', cell: (it) => amount(usage.get(it.name), ({ objects }) => objects?.objects, count) },
+    ...(hasValues ? [{ title: 'Entries', kind: 'number', cell: (it) => amount(usage.get(it.name), ({ values }) => values?.objects, count) }] : []),
+    { title: 'Size', kind: 'number', cell: (it) => amount(usage.get(it.name), ({ holds, values }) => (holds ?? values).bytes, bytes) },
     { title: 'Consistency level', kind: 'wide-only', cell: (it) => it.level },
     { title: 'Replicas', kind: 'number wide-only', cell: replicaCount },
     { title: session.is_operator ? 'Accessed as' : 'Permissions', kind: 'wide-only', cell: access },

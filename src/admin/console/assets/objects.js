@@ -1,6 +1,6 @@
 // The objects of a folder, a page at a time: so a folder of any size takes the same time and memory.
 
-import { bucketHeading, crumbs, loadBucket, may, summary } from './bucket.js';
+import { bucketHeading, crumbs, entryCount, hasOnlyValueRights, loadBucket, may, summary } from './bucket.js';
 import { s3Url, sh } from './commands.js';
 import { askToDelete } from './deletion.js';
 import { ask } from './dialog.js';
@@ -60,7 +60,11 @@ class Listing {
   nothing() {
     if (this.next || this.trail.length > 1) return empty('No objects on this page.');
     if (this.start) return empty('No objects match this prefix.');
-    return empty(this.prefix ? 'This folder is empty.' : 'This bucket is empty.', may(this.bucket, 'write') && note('Drop files or folders here to upload them.'));
+    const { values, objects, holds } = this.bucket;
+    const hint = may(this.bucket, 'write') && note('Drop files or folders here to upload them.');
+    if (this.prefix) return empty('This folder is empty.', hint);
+    if (holds?.objects === objects?.objects && !values?.objects) return empty('This bucket is empty.', hint);
+    return empty('This bucket has no objects.', values && note('It has ', h('a', { href: to('values', { bucket: this.bucket.name }) }, entryCount(values)), '.'), hint);
   }
 
   link(row) {
@@ -188,7 +192,8 @@ export async function show(page) {
   const head = bucketHeading(bucket, 'objects', may(bucket, 'write') && acceptFiles(page, bucket, prefix));
   if (!may(bucket, 'read')) {
     const why = bucket.rights.length ? empty('You have permission to upload to this bucket, but not to list or read its objects.')
-      : empty('No access key has permissions on this bucket.', note('The console needs an access key to browse objects. To continue, ', h('a', { href: to('credentials') }, 'grant an access key permissions on this bucket'), '.'));
+      : hasOnlyValueRights(bucket) ? empty('You have no permissions on the objects of this bucket.', note('You can use its ', h('a', { href: to('values', { bucket: bucket.name }) }, 'key-value entries'), '.'))
+        : empty('No access key has permissions on this bucket.', note('The console needs an access key to browse objects. To continue, ', h('a', { href: to('credentials') }, 'grant an access key permissions on this bucket'), '.'));
     fill(page.root, head, card(null, {}, why));
     return;
   }

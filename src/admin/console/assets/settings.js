@@ -2,7 +2,7 @@
 
 import { askForAccess } from './access.js';
 import { admin, session } from './api.js';
-import { bucketHeading, loadBucket, may } from './bucket.js';
+import { bucketHeading, loadBucket, may, mayUseValues, permissions } from './bucket.js';
 import { sh } from './commands.js';
 import { askToDelete } from './deletion.js';
 import { ask } from './dialog.js';
@@ -86,11 +86,11 @@ async function generalCard(bucket, changed) {
     Quota: quota(bucket.quota),
     'Access logs': told?.logging ? `s3://${told.logging.target_bucket}/${told.logging.target_prefix}` : undefined,
     'Rate limits': rateLimits(bucket.rate_limits),
-    [told ? 'Accessed as' : 'Your permissions']: told ? bucket.used_as ?? 'no access key' : bucket.rights.join(', '),
+    [told ? 'Accessed as' : 'Your permissions']: told ? bucket.used_as ?? 'no access key' : permissions(bucket),
     Grants: told?.grants.map((it) => `${it.name ?? 'deleted access key'}: ${it.rights.join(', ')}`).join('; '),
   }), told?.redundancy && survival(told.redundancy), !told && note('Only operators can change the consistency level, storage class, quota and rate limits.'),
-  actions(may(bucket, 'read') && may(bucket, 'write') && [button('Empty bucket', empty),
-    button('Delete all key-value entries', () => askToDeletePrefix(bucket.name, '', [confirmation(bucket.name)]).then(changed))],
+  actions(may(bucket, 'read') && may(bucket, 'write') && button('Empty bucket', empty),
+    mayUseValues(bucket, 'read') && mayUseValues(bucket, 'write') && button('Delete all key-value entries', () => askToDeletePrefix(bucket.name, '', [confirmation(bucket.name)]).then(changed)),
     (told || may(bucket, 'owner')) && button('Delete bucket', () => deleteBucket(bucket))));
 }
 

@@ -96,7 +96,7 @@ const sitesCard = ({ sites, term, handover_from: former }, does) => card('Sites'
   { title: 'Registry', cell: (it) => registry(it, sites) },
   { title: 'Home of', kind: 'number', cell: (it) => count(it.home_buckets) },
   { title: 'Copies', kind: 'number', cell: (it) => count(it.copy_buckets) },
-  { title: 'Endpoints', kind: 'prose', cell: (it) => it.endpoints.join(', ') },
+  { title: 'Endpoints', cell: (it) => h('div', null, it.endpoints.map((url) => h('div', null, url))) },
   { kind: 'offers', cell: (it) => !it.principal && actions(does('Promote', () => promote(it), { class: 'quiet' }), does('Remove', () => remove(it), { class: 'quiet' })) },
 ]), sites), former && h('p.notice.warn', null, `Settings are frozen until the principal has copied the registry of ${former}.`),
 note(`The principal decides bucket names, identities and settings. Its term is ${term}.`));

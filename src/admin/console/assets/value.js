@@ -1,7 +1,7 @@
 // One key of the key-value API: its value or its siblings, or its counter or set. Each change to a plain value sends the
 // context of the read that the page shows, so it never overwrites a value that the user has not seen.
 
-import { crumbsTo, loadBucket, may } from './bucket.js';
+import { crumbsTo, loadBucket, mayUseValues } from './bucket.js';
 import { sh } from './commands.js';
 import { ask } from './dialog.js';
 import { fill, h } from './dom.js';
@@ -96,13 +96,13 @@ export async function show(page) {
   /** @type {View} */
   const view = {
     name, context, expires: Number(reply.headers.get('x-quorate-expires')),
-    does: (label, act, more) => may(bucket, 'write') && button(label, async () => (await act()) && page.reload(), more),
+    does: (label, act, more) => mayUseValues(bucket, 'write') && button(label, async () => (await act()) && page.reload(), more),
   };
   const remove = async () => {
     if (await askToDeleteKey(name, context)) location.hash = backTo(to('values', { bucket: bucketName, prefix: folder }));
   };
   page.title(key);
   fill(page.root, crumbsTo('values', bucketName, key),
-    heading(key.slice(folder.length) || key, button('Refresh', page.reload), reply.document && may(bucket, 'write') && button('Delete', remove)),
+    heading(key.slice(folder.length) || key, button('Refresh', page.reload), reply.document && mayUseValues(bucket, 'write') && button('Delete', remove)),
     content(view, reply.document), command(sh`quorate kv get ${bucketName} ${key}`));
 }

@@ -1,6 +1,6 @@
 // The key-value entries of a bucket, one page of one prefix at a time, and the dialogs that create them.
 
-import { bucketHeading, crumbs, loadBucket, may } from './bucket.js';
+import { bucketHeading, crumbs, loadBucket, mayUseValues } from './bucket.js';
 import { sh } from './commands.js';
 import { ask } from './dialog.js';
 import { fill, h } from './dom.js';
@@ -69,7 +69,7 @@ function entryTable(bucket, prefix, entries, changed) {
     { title: 'Size', kind: 'number', cell: (it) => !it.prefix && bytes(it.bytes) },
     { title: 'Expires', kind: 'wide-only', cell: (it) => it.expires && `in ${span(secondsUntil(it.expires))}` },
     { title: 'Written', kind: 'number wide-only', cell: (it) => it.stamp && writtenAt(it.stamp) },
-    { kind: 'row-menu', cell: (it) => may(bucket, 'write') && menuButton(`Actions for ${it.prefix ?? it.key}`, () => [['Delete', () => remove(it)]]) },
+    { kind: 'row-menu', cell: (it) => mayUseValues(bucket, 'write') && menuButton(`Actions for ${it.prefix ?? it.key}`, () => [['Delete', () => remove(it)]]) },
   ];
   return table('Keys', columns, entries);
 }
@@ -105,7 +105,7 @@ export async function show(page) {
   };
   const creations = ['counter', 'set', 'value'].map((type) => button(`Create ${type}`, () => create(bucket.name, prefix, type), { class: type === 'value' && 'primary' }));
   const search = h('input', { type: 'search', 'aria-label': 'Find keys by prefix', placeholder: 'Find keys by prefix', value: find, oninput });
-  fill(page.root, bucketHeading(bucket, 'values', may(bucket, 'write') && creations), card(null, {}, crumbs(bucket.name, prefix, {}, 'values'),
+  fill(page.root, bucketHeading(bucket, 'values', mayUseValues(bucket, 'write') && creations), card(null, {}, crumbs(bucket.name, prefix, {}, 'values'),
     h('div.toolbar', null, search, h('span.note', null, `Mode: ${bucket.kv}`), button('Refresh', () => load(trail))), listing));
   await load(trail);
 }
