@@ -66,9 +66,10 @@ resources:
 nodeSelector: {}
 tolerations: []
 
-# On OpenShift, set this to {}, because OpenShift assigns user ids per project.
-podSecurityContext:
-  runAsUser: 10001
-  runAsGroup: 0
-  fsGroup: 10001
-  fsGroupChangePolicy: OnRootMismatch
+# The security context of the pods. Your fields are merged with these defaults, and null removes a field.
+# On OpenShift, set `podSecurityContext: {}`, which removes all of them, because OpenShift assigns the IDs per project.
+# podSecurityContext:
+#   runAsUser: 10001
+#   runAsGroup: 0
+#   fsGroup: 10001
+#   fsGroupChangePolicy: OnRootMismatch

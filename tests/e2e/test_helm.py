@@ -202,3 +202,15 @@ def test_a_port_alone_listens_on_every_ip_version_that_the_machine_has(tmp_path,
                     socket.create_connection((host, port), timeout=10).close()
         finally:
             node.stop()
+
+
+def test_an_empty_security_context_leaves_the_ids_to_openshift() -> None:
+    def context(**values: object) -> object:
+        return pod_template(**values)["spec"]["securityContext"]
+
+    restricted = {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
+    groups = {**restricted, "runAsGroup": 0, "fsGroup": 10001, "fsGroupChangePolicy": "OnRootMismatch"}
+    assert context(podSecurityContext={}) == context(podSecurityContext=None) == restricted
+    assert context() == {**groups, "runAsUser": 10001}
+    assert context(podSecurityContext={"runAsUser": 1000680000}) == {**groups, "runAsUser": 1000680000}
+    assert context(podSecurityContext={"runAsUser": None}) == groups

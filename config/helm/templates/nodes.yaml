@@ -30,10 +30,7 @@ spec:
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        seccompProfile: { type: RuntimeDefault }
-        {{- with .Values.podSecurityContext }}{{ toYaml . | nindent 8 }}{{ end }}
+      securityContext: {{- include "quorate.podSecurityContext" . | nindent 8 }}
       affinity:
         podAntiAffinity:
           {{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "quorate.selector" . | fromYaml)) }}
