@@ -8,12 +8,14 @@ import socket
 import ssl
 import urllib.request
 import urllib.parse
+from collections.abc import Callable
 
 import pytest
 
-from cluster import REGION, free_port, until
+from cluster import REGION, Cluster, free_port, until
 from programs import run
 from refusals import presigned, refused, send, sign
+from site_pair import SitePair
 
 DOMAIN = "sites.test"
 INDEX = {"IndexDocument": {"Suffix": "index.html"}}
@@ -168,7 +170,7 @@ def test_the_error_document_keeps_the_status(site):
     status, headers, body = site.visit("/missing", headers={"range": "bytes=0-1", "if-none-match": "*"})
 
     assert (status, body, headers["etag"]) == (404, b"sorry", None)
-    site.publish(["s3:GetObject"])
+    site.publish(["s3:GetObject"], Resource=f"arn:aws:s3:::{site.name}/error.html")
     assert site.page("/missing") == (403, b"sorry")
     site.s3.delete_object(Bucket=site.name, Key="error.html")
     status, headers, body = site.visit("/%3Cscript%3E")
@@ -330,3 +332,38 @@ def test_a_rate_limit_rejects_visitors_and_is_not_counted_as_a_server_error(site
     assert status == 503 and headers["x-quorate-rate-limit"]
     with urllib.request.urlopen(f"{site.node.admin_url}/metrics", timeout=5) as metrics:
         assert b'quorate_website_requests_total{status="throttled"}' in metrics.read()
+
+
+def test_a_missing_public_page_is_404_without_permission_to_list(private: Site) -> None:
+    rule = {"Condition": {"HttpErrorCodeReturnedEquals": "404"}, "Redirect": {"ReplaceKeyWith": "app"}}
+    private.publish(["s3:GetObject"], Resource=f"arn:aws:s3:::{private.name}/docs/*")
+    private.s3.put_bucket_versioning(Bucket=private.name, VersioningConfiguration={"Status": "Enabled"})
+    private.s3.delete_object(Bucket=private.name, Key="docs/index.html")
+
+    for path in ("/docs/missing", "/docs/"):
+        assert private.error(path) == private.error(path, method="HEAD") == (404, "NoSuchKey")
+    private.configure({**INDEX, "RoutingRules": [rule]})
+    assert private.redirect("/docs/missing") == (301, f"http://{private.host}/app")
+
+    assert private.error("/missing") == private.error("/index.html") == (403, "AccessDenied")
+    with pytest.raises(OSError, match="403"):
+        urllib.request.urlopen(f"{private.node.endpoint}/{private.name}/docs/missing", timeout=30)
+    private.s3.put_public_access_block(
+        Bucket=private.name, PublicAccessBlockConfiguration={"RestrictPublicBuckets": True}
+    )
+    assert private.error("/docs/missing") == (403, "AccessDenied")
+
+
+@pytest.mark.lengthy
+def test_a_missing_page_is_404_at_a_site_that_forwards_the_visit(new_cluster: Callable[..., Cluster]) -> None:
+    port = free_port()
+    config = f'[website]\nlisten = "127.0.0.1:{port}"\nroot_domains = ["{DOMAIN}"]'
+    with contextlib.closing(SitePair(new_cluster(1), new_cluster(1, more_config=config))) as sites:
+        # The bucket is stored in the east, and its visitors use the listener of the west.
+        sites.east.website_port = port
+        site = Site(sites.east, "forwarded")
+        site.configure(INDEX)
+        site.publish(["s3:GetObject"])
+
+        until(lambda: site.page("/") == (200, b"home"), 60, lambda: str(site.page("/")))
+        assert site.error("/missing") == (404, "NoSuchKey")

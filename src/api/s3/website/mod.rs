@@ -23,6 +23,7 @@ use quorate_network::signature;
 use quorate_registry::settings::{RoutingRule, Website, WebsiteDocuments, WebsiteProtocol};
 use quorate_registry::{BucketRecord, Registry};
 
+use super::access::authorize::WEBSITE_VIA;
 use super::error::Code;
 use super::frontend::S3Frontend;
 use super::metrics;
@@ -189,6 +190,8 @@ impl Visit<'_> {
         let forwarded = request.headers_mut();
         // The S3 frontend never reads this host as the name of a bucket.
         forwarded.insert(header::HOST, HeaderValue::from_static("localhost"));
+        // A header, unlike an extension, also reaches the site that stores the bucket.
+        forwarded.insert(header::VIA, HeaderValue::from_static(WEBSITE_VIA));
         for &name in VISITOR_HEADERS.iter().chain(headers) {
             for value in self.parts.headers.get_all(name) {
                 forwarded.append(name, value.clone());
