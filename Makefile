@@ -226,4 +226,5 @@ package: deps ## Build the binaries, packages and container image into dist/ (AR
 
 image-test: ## Test the container image with bubblewrap instead of a container engine (needs root)
 	QUORATE_IMAGE="$(CURDIR)/dist/quorate-image-$$(uname -m).tar" \
-		QUORATE_BIN="$(CURDIR)/dist/quorate-linux-$$(uname -m)" tests/e2e/run.sh test_image.py
+		QUORATE_COMPAT_IMAGE="$(CURDIR)/dist/quorate-image-compat-$$(uname -m).tar" \
+		QUORATE_BIN="$(CURDIR)/dist/quorate-linux-$$(uname -m)" tests/e2e/run.sh test_image.py test_compat_image.py

@@ -26,11 +26,15 @@ jobs:
         run: |
           image=ghcr.io/${GITHUB_REPOSITORY,,}
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
-          built=()
-          for architecture in x86_64 aarch64; do
-              docker load --input "dist/quorate-image-$architecture.tar"
-              docker tag quorate "$image:${GITHUB_REF_NAME#v}-$architecture"
-              docker push "$image:${GITHUB_REF_NAME#v}-$architecture"
-              built+=("$image:${GITHUB_REF_NAME#v}-$architecture")
+          for tag in latest compat; do
+              suffix=
+              [[ $tag == latest ]] || suffix=-$tag
+              version=${GITHUB_REF_NAME#v}$suffix built=()
+              for architecture in x86_64 aarch64; do
+                  docker load --input "dist/quorate-image$suffix-$architecture.tar"
+                  docker tag "quorate:$tag" "$image:$version-$architecture"
+                  docker push "$image:$version-$architecture"
+                  built+=("$image:$version-$architecture")
+              done
+              docker buildx imagetools create --tag "$image:$version" --tag "$image:$tag" "${built[@]}"
           done
-          docker buildx imagetools create --tag "$image:${GITHUB_REF_NAME#v}" --tag "$image:latest" "${built[@]}"

@@ -93,6 +93,8 @@ pack() {
     done
     scripts/package/image.py --program "$program" --licences "$WORK/share/copyright" --version "$VERSION" \
         --architecture "$ARCHITECTURE" --to "dist/quorate-image-$ARCHITECTURE.tar"
+    scripts/package/image.py --program "$program" --licences "$WORK/share/copyright" --version "$VERSION" \
+        --architecture "$ARCHITECTURE" --compat --to "dist/quorate-image-compat-$ARCHITECTURE.tar"
 }
 
 VERSION=$(sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"$/\1/p' Cargo.toml)

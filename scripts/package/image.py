@@ -17,6 +17,8 @@ import tempfile
 import time
 from pathlib import Path
 
+import compat_image
+
 LIBRARIES = ["libc.so.6", "libm.so.6", "libpthread.so.0", "libdl.so.2", "librt.so.1", "libresolv.so.2"]
 # Of each architecture: what images call it, Debian's name, and where programs look for their loader.
 ARCHITECTURES = {
@@ -36,12 +38,22 @@ def main():
     options.add_argument("--architecture", choices=ARCHITECTURES, required=True)
     options.add_argument("--version", required=True)
     options.add_argument("--to", type=Path, required=True)
+    options.add_argument("--compat", action="store_true", help="add a shell and tools for MinIO's Compose files")
+    options.add_argument("--compression", type=int, default=9, help="the gzip level, from 0 to 9")
     options = options.parse_args()
     moment = int(os.environ.get("SOURCE_DATE_EPOCH") or committed())
     layer = Layer(moment)
     layer.file("usr/bin/quorate", options.program.read_bytes(), 0o755)
     layer.file("usr/share/doc/quorate/copyright", options.licences.read_bytes())
-    add_c_library(layer, options.architecture)
+    config = configuration(options, moment)
+    if options.compat:
+        for entry, content in compat_image.entries(ARCHITECTURES[options.architecture][1]):
+            layer.add(entry.name, entry.mode, entry.type, content, entry.linkname)
+        # Files for MinIO's image expect to run as root, and may move the port that a built-in check would probe.
+        config["config"].update(User="0:0", Entrypoint=["/usr/bin/docker-entrypoint.sh"], WorkingDir="/")
+        del config["config"]["Healthcheck"]
+    else:
+        add_c_library(layer, options.architecture)
     layer.file("etc/passwd", PASSWD.encode())
     layer.file("etc/group", b"root:x:0:\n")
     if CERTIFICATES.exists():
@@ -50,7 +62,7 @@ def main():
     layer.folder("tmp", 0o1777)
     for mounted in ("dev", "proc", "sys"):
         layer.folder(mounted)
-    write(options.to, layer.close(), configuration(options, moment))
+    write(options.to, layer.close(), config, "compat" if options.compat else "latest", options.compression)
 
 
 def committed():
@@ -67,12 +79,13 @@ class Layer:
         self.archive = tarfile.open(fileobj=self.bytes, mode="w", format=tarfile.PAX_FORMAT)
         self.folders = set()
 
-    def add(self, name, mode, kind, content=b""):
+    def add(self, name, mode, kind, content=b"", link=""):
         for parent in reversed(Path(name).parents):
             if parent.name and str(parent) not in self.folders:
                 self.folder(str(parent))
         entry = tarfile.TarInfo(name)
         entry.type, entry.mode, entry.mtime, entry.size = kind, mode, self.moment, len(content)
+        entry.linkname = link
         self.archive.addfile(entry, io.BytesIO(content))
 
     def file(self, name, content, mode=0o644):
@@ -140,7 +153,7 @@ def configuration(options, moment):
     }
 
 
-def write(path, layer, config):
+def write(path, layer, config, tag, compression):
     """The archive: blobs by their sums, what the OCI says about them, and what Docker says."""
     blobs = {}
 
@@ -154,7 +167,7 @@ def write(path, layer, config):
         return "blobs/" + described["digest"].replace(":", "/")
 
     config["rootfs"] = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
-    packed = blob("layer.v1.tar+gzip", gzip.compress(layer, 9, mtime=0))
+    packed = blob("layer.v1.tar+gzip", gzip.compress(layer, compression, mtime=0))
     described = blob("config.v1+json", json.dumps(config).encode())
     manifest = {
         "schemaVersion": 2,
@@ -165,11 +178,11 @@ def write(path, layer, config):
     entry = blob("manifest.v1+json", json.dumps(manifest).encode())
     entry["platform"] = {"architecture": config["architecture"], "os": "linux"}
     entry["annotations"] = {
-        "io.containerd.image.name": "docker.io/library/quorate:latest",
-        "org.opencontainers.image.ref.name": "latest",
+        "io.containerd.image.name": f"docker.io/library/quorate:{tag}",
+        "org.opencontainers.image.ref.name": tag,
     }
     index = {"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": [entry]}
-    docker = [{"Config": place(described), "RepoTags": ["quorate:latest"], "Layers": [place(packed)]}]
+    docker = [{"Config": place(described), "RepoTags": [f"quorate:{tag}"], "Layers": [place(packed)]}]
 
     archive = Layer(0)
     archive.file("oci-layout", b'{"imageLayoutVersion": "1.0.0"}')

@@ -79,10 +79,10 @@ class Container:
     def _command(self, arguments, *options):
         environment = dict(pair.split("=", 1) for pair in self.image.config["Env"])
         environment.update(self.service.get("environment", {}))
-        assert self.service["read_only"]
+        bind = "--ro-bind" if self.service.get("read_only") else "--bind"
         return [
             *("setpriv", f"--reuid={self.user}", "--regid=0", "--clear-groups"),
-            *("bwrap", "--ro-bind", self.image.root, "/", "--bind", self.data, "/data"),
+            *("bwrap", bind, self.image.root, "/", "--bind", self.data, "/data"),
             *("--ro-bind", self.hosts, "/etc/hosts", "--proc", "/proc", "--dev", "/dev"),
             *("--unshare-uts", "--hostname", self.service["hostname"], "--unshare-pid", "--as-pid-1"),
             *("--die-with-parent", "--chdir", self.image.config["WorkingDir"], "--clearenv"),
@@ -94,11 +94,12 @@ class Container:
     def start(self):
         told, tell = os.pipe()
         held, go = os.pipe()
-        command = self.service.get("command", self.image.config["Cmd"])
+        entrypoint = self.service.get("entrypoint", self.image.config["Entrypoint"])
+        command = self.service.get("command", [] if "entrypoint" in self.service else self.image.config["Cmd"])
         options = ("--unshare-net", "--info-fd", str(tell), "--block-fd", str(held))
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                self._command([*self.image.config["Entrypoint"], *command], *options),
+                self._command([*entrypoint, *command], *options),
                 pass_fds=(tell, held),
                 stdout=log,
                 stderr=log,
@@ -123,8 +124,9 @@ class Container:
         )
 
     def is_healthy(self):
-        kind, *command = self.image.config["Healthcheck"]["Test"]
-        assert kind == "CMD"
+        test = self.service.get("healthcheck", {}).get("test") or self.image.config["Healthcheck"]["Test"]
+        kind, *command = ["CMD-SHELL", test] if isinstance(test, str) else test
+        command = {"CMD": [], "CMD-SHELL": ["/bin/sh", "-c"]}[kind] + command
         assert self.process.poll() is None, self.log.read_text()
         return self.execute(*command).returncode == 0
 

@@ -92,6 +92,7 @@ def aws(container, *arguments):
 
 def test_three_containers_with_any_users_and_read_only_roots_keep_objects(run, tmp_path):
     containers = run(services(ROOT / "config/compose.yaml", SECRETS))
+    assert all(container.service["read_only"] for container in containers)
     body = data("image", 3 * MIB)
     (tmp_path / "file").write_bytes(body)
 

@@ -97,6 +97,9 @@ fn assemble(
         .route("/health/live", get(|| async { "live\n" }))
         .route("/health/ready", get(ready))
         .route("/health/cluster", get(cluster_health))
+        // Health checks for MinIO sometimes name the console's port.
+        .route("/minio/health/live", get(|| async { "live\n" }))
+        .route("/minio/health/ready", get(ready))
         .route_layer(from_fn(omit_from_audit_log))
         .merge(authenticated)
         .with_state(control)
