@@ -128,7 +128,7 @@ impl MinioAdminFrontend {
             registry: self.catalog.registry(),
             principal: &principal,
             operation,
-            context: CallContext::new(self.config.clock.wall(), peer),
+            context: CallContext::new(self.config.clock.wall(), peer).with_request(parts),
             query: &parts.query,
             body: Vec::new(),
         };
