@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use quorate_base::env::Monotonic;
 use quorate_base::env::mutation::has_bug;
 use quorate_catalog::{
-    Catalog, Delivery, DeliveryError, DeliveryRequest, EntryDelivery, ObjectRecord,
+    Catalog, Delivery, DeliveryError, DeliveryRequest, DigestScope, EntryDelivery, ObjectRecord,
     ReplicationStatus,
 };
 use quorate_network::client::outbound::Connector;
@@ -159,11 +159,12 @@ async fn send_covered(
     request: &EntryDelivery<'_>,
 ) -> Result<SentEntry, ExactError> {
     let EntryCoverage { catalog, bucket, .. } = coverage;
+    let scope = DigestScope { prefix: String::new(), rules: Some(Vec::new()) };
     let failure = |error: RegistryError| {
         ExactError::Retry(format!("cannot record that entries are sent: {error}"))
     };
     if !coverage.has_sent()
-        && let Ok(obstacle) = probe_entries(catalog, peer, bucket).boxed().await
+        && let Ok(obstacle) = probe_entries(catalog, peer, bucket, scope).boxed().await
     {
         if let Some(obstacle) = obstacle {
             return Ok(SentEntry::LeftOut(obstacle));

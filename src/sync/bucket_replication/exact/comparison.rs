@@ -140,7 +140,7 @@ pub(crate) async fn compare_available(
     };
     comparer.compare_into(&mut tally).await?;
     let comparer = Comparer { subject: Subject::Entries, ..comparer };
-    let mut obstacle = probe_entries(catalog, peer, bucket).await?;
+    let mut obstacle = probe_entries(catalog, peer, bucket, comparer.scope.clone()).await?;
     match obstacle {
         None if has_bug("entries-not-compared") => {}
         None => comparer.compare_into(&mut tally).await?,

@@ -53,11 +53,11 @@ pub(crate) async fn probe_entries(
     catalog: &Catalog,
     peer: &ExactPeer,
     bucket: &BucketRecord,
+    scope: DigestScope,
 ) -> Result<Option<EntryObstacle>, ExactError> {
     if let Some(obstacle) = peer.entry_obstacle(catalog, bucket).await? {
         return Ok(Some(obstacle));
     }
-    let scope = DigestScope { prefix: String::new(), rules: None };
     let request = Request::InspectEntries { scope, entries: Vec::new() };
     let reply = peer.call(catalog, &request, None).await?;
     Ok(matches!(reply, Reply::EntriesDenied).then_some(EntryObstacle::Denied))
