@@ -107,7 +107,7 @@ pub use outbox::{
 };
 pub use outbox_state::{OverflowPolicy, SubscriptionBacklog, TargetBacklog};
 pub use pack_state::{PackSettings, PackingStatus};
-pub use quotas::BucketContents;
+pub use quotas::BucketCounts;
 pub use records::{
     LateKey, NewObject, ObjectRecord, ObjectSettings, PartMetadata, PartSummary, UploadSummary,
 };

@@ -61,7 +61,7 @@ type PendingCount = (CountedKeys, std::vec::IntoIter<NodeId>);
 /// The result of counting a bucket.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
-pub struct BucketContents {
+pub struct BucketCounts {
     /// The usage as quotas count it, in which each key-value entry is an object.
     pub usage: Usage,
     /// The part of `usage.objects` that belongs to the key-value API.
@@ -263,30 +263,26 @@ impl Catalog {
     /// was counted.
     #[doc(hidden)]
     pub async fn recent_usage_of(&self, bucket: &Arc<BucketRecord>) -> (Usage, bool) {
-        let contents = self.recent_contents_of(bucket).await;
+        let contents = self.recent_counts_of(bucket).await;
         (contents.usage, contents.is_complete)
     }
 
     /// Returns a bucket's contents from counts that may be a few seconds old.
     #[doc(hidden)]
-    pub async fn recent_contents_of(&self, bucket: &Arc<BucketRecord>) -> BucketContents {
-        self.count_contents(bucket, COUNT_AGE_MAX).await
+    pub async fn recent_counts_of(&self, bucket: &Arc<BucketRecord>) -> BucketCounts {
+        self.count_bucket(bucket, COUNT_AGE_MAX).await
     }
 
     /// Returns a bucket's current contents.
     #[doc(hidden)]
-    pub async fn contents_of(&self, bucket: &Arc<BucketRecord>) -> BucketContents {
-        self.count_contents(bucket, Duration::ZERO).await
+    pub async fn counts_of(&self, bucket: &Arc<BucketRecord>) -> BucketCounts {
+        self.count_bucket(bucket, Duration::ZERO).await
     }
 
-    async fn count_contents(
-        &self,
-        bucket: &Arc<BucketRecord>,
-        age_max: Duration,
-    ) -> BucketContents {
+    async fn count_bucket(&self, bucket: &Arc<BucketRecord>, age_max: Duration) -> BucketCounts {
         let responses = self.query_usage(std::slice::from_ref(bucket), age_max).await;
         let counts = || responses.iter().filter_map(|(_, counted)| *counted);
-        BucketContents {
+        BucketCounts {
             usage: counts().map(ShardUsage::usage).sum(),
             values: counts().map(|counted| counted.values).sum(),
             is_complete: counts().count() == responses.len(),
@@ -302,12 +298,12 @@ impl Catalog {
     /// Returns the part of a bucket's usage that belongs to the key-value API, with the number of
     /// keys as the number of objects. Shards whose replica does not respond are omitted.
     pub async fn value_usage_of(&self, bucket: &Arc<BucketRecord>) -> StorageAmount {
-        self.recent_contents_of(bucket).await.values
+        self.recent_counts_of(bucket).await.values
     }
 
     /// Returns the usage of a bucket's objects, values and open uploads. Shards whose replica does not
     /// respond are omitted.
     pub async fn usage_of(&self, bucket: &Arc<BucketRecord>) -> Usage {
-        self.contents_of(bucket).await.usage
+        self.counts_of(bucket).await.usage
     }
 }

@@ -13,7 +13,7 @@ use axum::extract::{Path, State};
 use futures_util::future::join_all;
 use serde::Serialize;
 
-use quorate_catalog::BucketContents;
+use quorate_catalog::BucketCounts;
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{
     KvMode, OpenUploads, Quota, RateLimits, Right, StorageAmount, StorageClass,
@@ -157,7 +157,7 @@ pub(super) async fn get_bucket(
     let bucket = catalog.registry().bucket(&name).ok_or_else(missing)?;
     let permissions = shared.permissions(&principal)?;
     let view = shared.view(permissions.as_ref(), &bucket).ok_or_else(missing)?;
-    let usage = UsageView::of(permissions.as_ref(), &bucket, catalog.contents_of(&bucket)).await;
+    let usage = UsageView::of(permissions.as_ref(), &bucket, catalog.counts_of(&bucket)).await;
     Ok(Json(BucketView { usage: usage.unwrap_or_default(), ..view }))
 }
 
@@ -178,14 +178,14 @@ impl UsageView {
     async fn of(
         permissions: Option<&Permissions>,
         bucket: &BucketRecord,
-        count: impl Future<Output = BucketContents>,
+        count: impl Future<Output = BucketCounts>,
     ) -> Option<Self> {
         let sees_objects = permissions.is_none_or(|it| it.may_see_usage(bucket));
         let sees_values = permissions.is_none_or(|it| it.may_see_value_usage(bucket));
         if !sees_objects && !sees_values {
             return None;
         }
-        let BucketContents { usage, values, is_complete, .. } = count.await;
+        let BucketCounts { usage, values, is_complete, .. } = count.await;
         Some(Self {
             holds: sees_objects.then_some(usage.objects),
             objects: sees_objects.then_some(usage.objects - values),
@@ -213,8 +213,7 @@ pub(super) async fn usage(
     let buckets: Vec<_> = names.iter().filter_map(|it| catalog.registry().bucket(it)).collect();
     let permissions = permissions.as_ref();
     let counts = buckets.into_iter().map(|bucket| async move {
-        let usage =
-            UsageView::of(permissions, &bucket, catalog.recent_contents_of(&bucket)).await?;
+        let usage = UsageView::of(permissions, &bucket, catalog.recent_counts_of(&bucket)).await?;
         Some((bucket.name.to_string(), usage))
     });
     Ok(Json(join_all(counts).await.into_iter().flatten().collect()))

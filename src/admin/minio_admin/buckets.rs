@@ -38,7 +38,7 @@ pub(super) async fn count_objects(
     buckets: &[Arc<BucketRecord>],
 ) -> Vec<StorageAmount> {
     stream::iter(0..buckets.len())
-        .map(|index| catalog.contents_of(&buckets[index]))
+        .map(|index| catalog.counts_of(&buckets[index]))
         .buffered(USAGE_QUERIES_MAX)
         .map(|contents| contents.usage.objects - contents.values)
         .collect()
