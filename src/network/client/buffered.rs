@@ -34,7 +34,8 @@ impl BufferedOutbound {
         timeout: Duration,
     ) -> Result<Self, TrustError> {
         // The deadline includes connecting, so the connection needs no timeout of its own.
-        let outbound = Arc::new(HyperOutbound::new(trust.tls_config()?, None, Arc::clone(&clock)));
+        let outbound =
+            Arc::new(HyperOutbound::new(trust.tls_config()?, None, None, Arc::clone(&clock)));
         Ok(Self { outbound, clock, timeout, body_bytes_max: MAX_BODY_BYTES })
     }
 

@@ -5,17 +5,19 @@ use hyper_util::client::legacy::Error;
 use hyper_util::client::legacy::connect::HttpConnector;
 use rustls::ClientConfig;
 
+use super::proxy::{Dialer, HttpProxy};
 use super::response::{TransportError, root_cause};
 
 /// Builds an HTTP/1.1 connector for both HTTP and HTTPS. The timeouts of `tcp` are preserved.
 pub(super) fn connector(
     mut tcp: HttpConnector,
     tls: ClientConfig,
-) -> HttpsConnector<HttpConnector> {
+    proxy: Option<HttpProxy>,
+) -> HttpsConnector<Dialer> {
     tcp.set_nodelay(true);
     tcp.enforce_http(false);
     let builder = HttpsConnectorBuilder::new().with_tls_config(tls);
-    builder.https_or_http().enable_http1().wrap_connector(tcp)
+    builder.https_or_http().enable_http1().wrap_connector(Dialer { tcp, proxy })
 }
 
 /// Classifies a failure by whether the request may have reached the server.

@@ -14,6 +14,8 @@ mod condition;
 mod connection;
 mod endpoint;
 pub mod outbound;
+mod pinning;
+mod proxy;
 mod response;
 pub mod s3;
 mod trust;
@@ -39,6 +41,7 @@ pub use crate::signature::{Credentials, Signer};
 pub use buffered::BufferedOutbound;
 pub use condition::{Condition, KvPrecondition};
 pub use endpoint::Endpoint;
+pub use proxy::HttpProxy;
 pub use response::{HttpResponse, TransportError, elements};
 pub use trust::{Trust, TrustError};
 
@@ -106,7 +109,7 @@ pub fn target(path: &str, query: &[(&str, &str)]) -> String {
 
 /// HTTP client with a connection pool.
 pub struct Client<B = Full<Bytes>> {
-    connections: Connections<HttpsConnector<HttpConnector>, B>,
+    connections: Connections<HttpsConnector<proxy::Dialer>, B>,
     authorization: Authorization,
     clock: Arc<dyn Clock>,
     timeout: Duration,
@@ -131,7 +134,7 @@ where
         let connections = Connections::builder(TokioExecutor::new())
             .retry_canceled_requests(false)
             .pool_idle_timeout(POOL_IDLE_TIMEOUT)
-            .build(connection::connector(HttpConnector::new(), trust.tls_config()?));
+            .build(connection::connector(HttpConnector::new(), trust.tls_config()?, None));
         Ok(Self { connections, authorization, clock, timeout })
     }
 

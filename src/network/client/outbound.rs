@@ -15,6 +15,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -24,7 +25,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt as _};
-use http::{Request, Response, Version};
+use http::{Request, Response, StatusCode, Version, header};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full, StreamBody};
@@ -33,13 +34,16 @@ use hyper_util::client::legacy::Client as Connections;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::Mutex;
+use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
+use tokio::io::AsyncReadExt as _;
 
 use quorate_base::env::{Clock, Monotonic, timeout_at};
 
 use super::connection::{connector, transport_error};
+use super::pinning::config_trusting;
+use super::proxy::{Dialer, HttpProxy};
 use super::response::{TransportError, root_cause};
 use super::trust::Trust;
 
@@ -59,8 +63,11 @@ const POOL_IDLE_MAX: usize = 128;
 /// Idle time after which the kernel probes a connection.
 const KEEPALIVE: Duration = Duration::from_secs(30);
 
-/// Maximum number of cached connection pools. Each distinct CA has one pool.
+/// Maximum number of cached connection pools. Each combination of CA and proxy has one pool.
 const POOLS_MAX: usize = 256;
+
+/// Maximum size of a file with credentials, in bytes.
+const CREDENTIAL_FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Error of a streaming body.
 pub type BodyError = Box<dyn Error + Send + Sync>;
@@ -85,6 +92,12 @@ pub trait Outbound: Send + Sync + 'static {
         &self,
         request: Request<OutboundBody>,
     ) -> Result<Response<OutboundBody>, TransportError>;
+
+    /// Returns whether requests pass through an HTTP proxy.
+    #[doc(hidden)]
+    fn is_proxied(&self) -> bool {
+        false
+    }
 }
 
 /// Source of [`Outbound`] clients.
@@ -95,6 +108,23 @@ pub trait Connector: Send + Sync + 'static {
     /// # Errors
     /// Returns an error if `ca_pem` contains no valid certificate.
     fn outbound(&self, ca_pem: Option<&str>) -> Result<Arc<dyn Outbound>, InvalidCa>;
+
+    /// Works like [`Connector::outbound`] for requests through a proxy. Returns `None` if this
+    /// connector does not support proxies.
+    #[doc(hidden)]
+    fn outbound_through(
+        &self,
+        _proxy: HttpProxy,
+        _ca_pem: Option<&str>,
+    ) -> Option<Result<Arc<dyn Outbound>, InvalidCa>> {
+        None
+    }
+
+    /// Reads a file on this node that holds credentials for a remote server.
+    #[doc(hidden)]
+    fn read_credential_file(&self, _path: &str) -> BoxFuture<'static, io::Result<String>> {
+        Box::pin(std::future::ready(Err(io::Error::from(io::ErrorKind::Unsupported))))
+    }
 }
 
 /// Error for a CA bundle that cannot be used.
@@ -151,10 +181,13 @@ pub async fn read_body(mut body: OutboundBody, limit: usize) -> Result<Bytes, Tr
     Ok(bytes.into())
 }
 
+/// The CA certificates and the proxy of a connection pool.
+type PoolName = (String, Option<HttpProxy>);
+
 /// Production [`Connector`], which uses hyper and rustls.
 pub struct HyperConnector {
     clock: Arc<dyn Clock>,
-    pools: Mutex<BTreeMap<String, Arc<dyn Outbound>>>,
+    pools: Mutex<BTreeMap<PoolName, Arc<dyn Outbound>>>,
 }
 
 impl HyperConnector {
@@ -163,25 +196,56 @@ impl HyperConnector {
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, pools: Mutex::default() }
     }
-}
 
-impl Connector for HyperConnector {
-    fn outbound(&self, ca_pem: Option<&str>) -> Result<Arc<dyn Outbound>, InvalidCa> {
+    fn pool(
+        &self,
+        ca_pem: Option<&str>,
+        proxy: Option<HttpProxy>,
+    ) -> Result<Arc<dyn Outbound>, InvalidCa> {
         if ca_pem == Some("") {
             return Err(InvalidCa("the text is empty".to_owned()));
         }
-        let name = ca_pem.unwrap_or_default();
-        if let Some(pool) = self.pools.lock().get(name) {
+        let name = (ca_pem.unwrap_or_default().to_owned(), proxy.clone());
+        if let Some(pool) = self.pools.lock().get(&name) {
             return Ok(Arc::clone(pool));
         }
         let (tls, clock) = (tls_config(ca_pem)?, Arc::clone(&self.clock));
-        let pool = Arc::new(HyperOutbound::new(tls, Some(CONNECT_TIMEOUT), clock));
+        let pool = Arc::new(HyperOutbound::new(tls, proxy, Some(CONNECT_TIMEOUT), clock));
         let mut pools = self.pools.lock();
         if pools.len() >= POOLS_MAX {
             pools.clear();
         }
-        Ok(Arc::clone(pools.entry(name.to_owned()).or_insert(pool)))
+        Ok(Arc::clone(pools.entry(name).or_insert(pool)))
     }
+}
+
+impl Connector for HyperConnector {
+    fn outbound(&self, ca_pem: Option<&str>) -> Result<Arc<dyn Outbound>, InvalidCa> {
+        self.pool(ca_pem, None)
+    }
+
+    fn outbound_through(
+        &self,
+        proxy: HttpProxy,
+        ca_pem: Option<&str>,
+    ) -> Option<Result<Arc<dyn Outbound>, InvalidCa>> {
+        Some(self.pool(ca_pem, Some(proxy)))
+    }
+
+    fn read_credential_file(&self, path: &str) -> BoxFuture<'static, io::Result<String>> {
+        Box::pin(read_small_file(path.to_owned()))
+    }
+}
+
+async fn read_small_file(path: String) -> io::Result<String> {
+    // Opening a named pipe would block a thread indefinitely.
+    let metadata = tokio::fs::metadata(&path).await?;
+    if !metadata.is_file() || metadata.len() > CREDENTIAL_FILE_BYTES_MAX {
+        return Err(io::Error::other("it is not a regular file of at most 1 MiB"));
+    }
+    let (file, mut text) = (tokio::fs::File::open(&path).await?, String::new());
+    file.take(CREDENTIAL_FILE_BYTES_MAX).read_to_string(&mut text).await?;
+    Ok(text)
 }
 
 /// Returns a TLS configuration that trusts `ca_pem`, or else the system's root certificates.
@@ -195,30 +259,25 @@ pub fn tls_config(ca_pem: Option<&str>) -> Result<ClientConfig, InvalidCa> {
         let config = Trust::System.tls_config().or_else(|_| Trust::Nobody.tls_config());
         return config.map_err(|error| invalid(&error));
     };
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        let certificate = certificate.map_err(|error| invalid(&error))?;
-        roots.add(certificate).map_err(|error| invalid(&error))?;
-    }
-    if roots.is_empty() {
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    let certificates = certificates.map_err(|error| invalid(&error))?;
+    if certificates.is_empty() {
         return Err(InvalidCa("the text contains no certificate".to_owned()));
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| invalid(&error))?;
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+    config_trusting(certificates).map_err(|error| invalid(&error))
 }
 
 /// Connection pool for one trust policy.
 pub(super) struct HyperOutbound {
-    connections: Connections<HttpsConnector<HttpConnector>, OutboundBody>,
+    connections: Connections<HttpsConnector<Dialer>, OutboundBody>,
+    proxy: Option<HttpProxy>,
     clock: Arc<dyn Clock>,
 }
 
 impl HyperOutbound {
     pub(super) fn new(
         tls: ClientConfig,
+        proxy: Option<HttpProxy>,
         connect_timeout: Option<Duration>,
         clock: Arc<dyn Clock>,
     ) -> Self {
@@ -231,13 +290,17 @@ impl HyperOutbound {
             .pool_max_idle_per_host(POOL_IDLE_MAX)
             // hyper retries only a request of which it has written nothing.
             .retry_canceled_requests(true)
-            .build(connector(tcp, tls));
-        Self { connections, clock }
+            .build(connector(tcp, tls, proxy.clone()));
+        Self { connections, proxy, clock }
     }
 }
 
 #[async_trait]
 impl Outbound for HyperOutbound {
+    fn is_proxied(&self) -> bool {
+        self.proxy.is_some()
+    }
+
     async fn send(
         &self,
         mut request: Request<OutboundBody>,
@@ -245,6 +308,10 @@ impl Outbound for HyperOutbound {
         let limit = request.extensions().get().map_or(DEFAULT_STALL_TIMEOUT, |StallTimeout(t)| *t);
         // A proxied request may have arrived over HTTP/2.
         *request.version_mut() = Version::HTTP_11;
+        if let Some(login) = self.proxy.as_ref().and_then(|it| it.authorization_for(request.uri()))
+        {
+            request.headers_mut().insert(header::PROXY_AUTHORIZATION, login);
+        }
         let progress = Arc::new(Progress {
             clock: Arc::clone(&self.clock),
             last: self.clock.monotonic().into(),
@@ -261,6 +328,9 @@ impl Outbound for HyperOutbound {
             }
         };
         let response = response.map_err(transport_error)?;
+        if self.is_proxied() && response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
+            return Err(TransportError::Unreached("proxy authorization required".to_owned()));
+        }
         Ok(response.map(|body| {
             Download { body: boxed_body(body), progress, limit, timer: None }.boxed_unsync()
         }))

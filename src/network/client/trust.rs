@@ -13,6 +13,8 @@ use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme
 
 use quorate_base::types::decode_text;
 
+use super::pinning::config_trusting;
+
 /// Policy for verifying server certificates.
 #[derive(Clone, Debug)]
 pub enum Trust {
@@ -55,7 +57,7 @@ impl Trust {
         let builder = match self {
             Self::System => builder.with_native_roots().map_err(TrustError::System)?,
             Self::Nobody => builder.with_root_certificates(RootCertStore::empty()),
-            Self::File(file) => builder.with_root_certificates(load_roots(file)?),
+            Self::File(file) => return config_from_file(file),
             Self::Anyone => {
                 let verifier = Arc::new(InsecureVerifier(provider));
                 builder.dangerous().with_custom_certificate_verifier(verifier)
@@ -65,23 +67,20 @@ impl Trust {
     }
 }
 
-fn load_roots(file: &Path) -> Result<RootCertStore, TrustError> {
+fn config_from_file(file: &Path) -> Result<ClientConfig, TrustError> {
     let file_error = |problem: String| TrustError::File { file: file.to_owned(), problem };
-    let mut root_store = RootCertStore::empty();
     let bytes =
         std::fs::read(file).map_err(|error| file_error(format!("cannot be read: {error}")))?;
     let pem = decode_text(bytes)
         .map_err(|error| file_error(format!("is not a valid PEM file: {error}")))?;
-    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        let certificate =
-            certificate.map_err(|error| file_error(format!("is not a valid PEM file: {error}")))?;
-        let added = root_store.add(certificate);
-        added.map_err(|error| file_error(format!("contains an invalid certificate: {error}")))?;
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    let certificates =
+        certificates.map_err(|error| file_error(format!("is not a valid PEM file: {error}")))?;
+    if certificates.is_empty() {
+        return Err(file_error("contains no certificates".to_owned()));
     }
-    match root_store.is_empty() {
-        true => Err(file_error("contains no certificates".to_owned())),
-        false => Ok(root_store),
-    }
+    config_trusting(certificates)
+        .map_err(|error| file_error(format!("contains an invalid certificate: {error}")))
 }
 
 /// Verifier for `--insecure`. It accepts any certificate, provided that the server proves

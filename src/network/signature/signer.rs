@@ -19,6 +19,34 @@ use super::request_parts::RequestParts;
 /// request.
 const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
+/// Headers that are never signed, because proxies add, remove or rewrite them. Google Cloud Storage
+/// rewrites `accept-encoding` before it verifies a signature.
+const UNSIGNED_HEADERS: [&str; 14] = [
+    "accept-encoding",
+    "authorization",
+    "connection",
+    "content-length",
+    "expect",
+    "keep-alive",
+    "proxy-authorization",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+    "user-agent",
+    "x-forwarded-for",
+    "x-forwarded-proto",
+];
+
+/// Returns whether a signature covers a header. Servers disagree about the canonical form of
+/// non-ASCII text and of repeated spaces, so such a value is signed only if Amazon S3 requires it.
+fn is_signed(name: &str, value: &HeaderValue) -> bool {
+    let is_required = name.starts_with("x-amz-") || matches!(name, "content-md5" | "content-type");
+    let is_canonical =
+        value.to_str().is_ok_and(|text| !text.contains("  ") && !text.contains('\t'));
+    is_required || (is_canonical && !UNSIGNED_HEADERS.contains(&name))
+}
+
 /// A credential and the region for which it signs requests.
 #[derive(Clone)]
 pub struct Credentials {
@@ -61,7 +89,7 @@ impl Signer {
     }
 
     /// Adds the date and a signature to `request`, which must specify its host. The signature
-    /// covers the method, path, query, host and every `x-amz-*` header.
+    /// covers the method, path, query, host and the end-to-end headers.
     ///
     /// # Errors
     /// Returns an error if the path or query cannot be decoded, or if the access key ID is not
@@ -86,10 +114,12 @@ impl Signer {
             parts.headers.insert("x-amz-security-token", token);
         }
         let request_parts = RequestParts::parse(parts.clone(), |_| None)?;
-        let names = request_parts.headers.keys().map(http::HeaderName::as_str);
-        let mut signed: Vec<&str> = names.filter(|name| name.starts_with("x-amz-")).collect();
+        let covered =
+            request_parts.headers.iter().filter(|(name, value)| is_signed(name.as_str(), value));
+        let mut signed: Vec<&str> = covered.map(|(name, _)| name.as_str()).collect();
         signed.push("host");
         signed.sort_unstable();
+        signed.dedup();
         let scope = format!("{day}/{region}/s3/aws4_request");
         let hash = canonical::hash(&request_parts, (&signed, HeaderTransit::Unmodified), UNSIGNED);
         let key = self.keys.key(&self.credentials, day, region);

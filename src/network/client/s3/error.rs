@@ -13,10 +13,13 @@ const PERMANENT_CODES: &[&str] = &[
     "EntityTooSmall",
     "InvalidArgument",
     "InvalidObjectName",
+    "InvalidRedirectLocation",
+    "InvalidStorageClass",
     "InvalidTag",
     "InvalidURI",
     "KeyTooLongError",
     "MetadataTooLarge",
+    "NotImplemented",
     "RequestHeaderSectionTooLarge",
     "XMinioInvalidObjectName",
     "XMinioInvalidResourceName",
@@ -94,7 +97,7 @@ impl RemoteError {
     ///
     /// Outages are retryable. So is everything that an operator can correct, such as wrong
     /// credentials, a missing bucket or a full disk. Only a rejection of the object itself, such as
-    /// an unsupported key or size, is permanent.
+    /// an unsupported key, size or feature, is permanent.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
@@ -102,7 +105,7 @@ impl RemoteError {
             Self::Malformed(_) => true,
             Self::Rejected { status: 413 | 414 | 431, .. } => false,
             Self::Rejected { status, code, .. } => {
-                *status != 400 || !PERMANENT_CODES.contains(&code.as_str())
+                !matches!(*status, 400 | 501) || !PERMANENT_CODES.contains(&code.as_str())
             }
         }
     }

@@ -5,7 +5,7 @@
 //! [`S3Request`] with any method, query and headers.
 //!
 //! # Invariants
-//! 1. A request is sent only once. The caller decides about retries with
+//! 1. A failed request is not repeated. The caller decides about retries with
 //!    [`RemoteError::is_retryable`].
 //! 2. A key is sent as it is. Dot segments and repeated slashes are not normalised.
 //! 3. The remote endpoint is not trusted: every buffered response has a size limit, and an
@@ -23,6 +23,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri, header};
 
@@ -56,7 +57,7 @@ pub struct S3Request {
     pub key: String,
     /// Unencoded query parameters.
     pub query: Vec<(String, String)>,
-    /// Request headers. The signature covers those that start with `x-amz-`.
+    /// Request headers.
     pub headers: HeaderMap,
     body: OutboundBody,
     stall_timeout: Option<Duration>,
@@ -147,6 +148,23 @@ pub fn content_md5(digest: &[u8; 16]) -> String {
     base64::Engine::encode(&base64::engine::general_purpose::STANDARD, digest)
 }
 
+/// Source of credentials that can change while a client is in use.
+#[async_trait]
+pub trait SignerSource: Send + Sync + 'static {
+    /// Returns the signer for the next request.
+    ///
+    /// # Errors
+    /// Returns an error if no valid credentials are available.
+    async fn signer(&self) -> Result<Arc<Signer>, TransportError>;
+}
+
+#[async_trait]
+impl SignerSource for Arc<Signer> {
+    async fn signer(&self) -> Result<Arc<Signer>, TransportError> {
+        Ok(Arc::clone(self))
+    }
+}
+
 /// Signing client for one remote bucket. Clones share the connections and the signing keys.
 #[derive(Clone)]
 pub struct S3Client {
@@ -154,7 +172,7 @@ pub struct S3Client {
     clock: Arc<dyn Clock>,
     endpoint: Endpoint,
     bucket: String,
-    signer: Arc<Signer>,
+    signers: Arc<dyn SignerSource>,
     headers: HeaderMap,
 }
 
@@ -168,10 +186,23 @@ impl S3Client {
         bucket: &str,
         credentials: Credentials,
     ) -> Self {
+        let signer = Arc::new(Signer::new(credentials));
+        Self::signed_by(outbound, clock, endpoint, bucket, Arc::new(signer))
+    }
+
+    /// Creates a client that obtains the credentials for each request from `signers`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn signed_by(
+        outbound: Arc<dyn Outbound>,
+        clock: Arc<dyn Clock>,
+        endpoint: Endpoint,
+        bucket: &str,
+        signers: Arc<dyn SignerSource>,
+    ) -> Self {
         let agent = HeaderValue::from_static(concat!("Quorate/", env!("CARGO_PKG_VERSION")));
         let headers = HeaderMap::from_iter([(header::USER_AGENT, agent)]);
-        let signer = Arc::new(Signer::new(credentials));
-        Self { outbound, clock, endpoint, bucket: bucket.to_owned(), signer, headers }
+        Self { outbound, clock, endpoint, bucket: bucket.to_owned(), signers, headers }
     }
 
     /// Returns this client with `headers` added to every request that does not set them itself.
@@ -198,9 +229,9 @@ impl S3Client {
     pub fn is_confidential(&self) -> bool {
         let url = self.endpoint.to_string().parse::<Uri>().unwrap_or_default();
         let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-        self.endpoint.is_encrypted()
-            || host.eq_ignore_ascii_case("localhost")
-            || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
+        let is_loopback = host.eq_ignore_ascii_case("localhost")
+            || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        self.endpoint.is_encrypted() || (is_loopback && !self.outbound.is_proxied())
     }
 
     /// Signs and sends `request`, and returns the response whatever its status.
@@ -211,7 +242,8 @@ impl S3Client {
         &self,
         request: S3Request,
     ) -> Result<Response<OutboundBody>, RemoteError> {
-        let request = self.sign(request)?;
+        let signer = self.signers.signer().await?;
+        let request = self.sign(&signer, request)?;
         Ok(self.outbound.send(request).await?)
     }
 
@@ -271,7 +303,11 @@ impl S3Client {
         bytes.unwrap_or(Err(TransportError::TooLate(DOCUMENT_TIMEOUT)))
     }
 
-    fn sign(&self, request: S3Request) -> Result<Request<OutboundBody>, TransportError> {
+    fn sign(
+        &self,
+        signer: &Signer,
+        request: S3Request,
+    ) -> Result<Request<OutboundBody>, TransportError> {
         if let Some(name) = request.invalid_header {
             return Err(TransportError::Odd(format!("the header {name:?} is not valid in HTTP")));
         }
@@ -299,7 +335,7 @@ impl S3Client {
         }
         let built = builder.header(header::HOST, self.endpoint.host()).body(request.body);
         let built = built.map_err(|error| TransportError::Odd(error.to_string()))?;
-        let signed = self.signer.sign(built, self.clock.wall());
+        let signed = signer.sign(built, self.clock.wall());
         signed.map_err(|error| TransportError::Odd(error.to_string()))
     }
 }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::ops::Range;
 use std::time::Duration;
 
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, Method, Response, StatusCode};
 use quick_xml::escape::escape;
 
 use crate::client::outbound::OutboundBody;
@@ -44,7 +44,8 @@ impl RemoteHead {
     pub fn of(headers: HeaderMap) -> Result<Self, RemoteError> {
         let size = match text(&headers, "content-range") {
             Some(range) => range.rsplit('/').next(),
-            None => text(&headers, "content-length"),
+            None => text(&headers, "content-length")
+                .or_else(|| text(&headers, "x-goog-stored-content-length")),
         };
         let size = size.and_then(|size| size.parse().ok());
         let size = size.ok_or_else(|| RemoteError::malformed("the object's size is missing"))?;
@@ -101,7 +102,43 @@ pub(super) fn unquote(etag: &str) -> String {
     etag.trim().trim_matches('"').to_owned()
 }
 
+/// Returns whether Google Cloud Storage has decompressed an object that it stores with gzip.
+fn is_decompressed(headers: &HeaderMap) -> bool {
+    text(headers, "x-goog-stored-content-encoding") == Some("gzip")
+        && !headers.contains_key("content-encoding")
+}
+
 impl S3Client {
+    /// Sends a GetObject or HeadObject request, and returns the response for the stored bytes.
+    ///
+    /// Some services decompress an object unless the request accepts gzip. Only a second request does
+    /// so, because a reverse proxy would otherwise compress objects that are stored uncompressed.
+    ///
+    /// # Errors
+    /// Returns an error unless the status is 2xx, or if the endpoint only serves decompressed data.
+    #[doc(hidden)]
+    pub async fn read_stored(
+        &self,
+        request: S3Request,
+    ) -> Result<Response<OutboundBody>, RemoteError> {
+        let mut again =
+            S3Request::new(request.method.clone(), &request.key).headers(request.headers.clone());
+        again.query.clone_from(&request.query);
+        let has_body = request.method == Method::GET;
+        let response = Box::pin(self.send(request)).await?;
+        let is_transformed =
+            text(response.headers(), "etag").is_some_and(|it| it.starts_with("W/"));
+        if !is_transformed && !is_decompressed(response.headers()) {
+            return Ok(response);
+        }
+        drop(response);
+        let response = Box::pin(self.send(again.header("accept-encoding", "gzip"))).await?;
+        match has_body && is_decompressed(response.headers()) {
+            true => Err(RemoteError::malformed("the object is only served decompressed")),
+            false => Ok(response),
+        }
+    }
+
     /// Checks that the bucket exists and that the credentials may access it, and returns the
     /// response headers.
     ///
@@ -123,8 +160,8 @@ impl S3Client {
         version_id: Option<&str>,
     ) -> Result<Option<RemoteHead>, RemoteError> {
         let request = S3Request::new(Method::HEAD, key).optional_query("versionId", version_id);
-        match self.execute(request).await {
-            Ok(headers) => RemoteHead::of(headers).map(Some),
+        match self.read_stored(request).await {
+            Ok(response) => RemoteHead::of(response.into_parts().0.headers).map(Some),
             Err(error) if error.status() == Some(404) => Ok(None),
             Err(error) => Err(error),
         }
@@ -146,7 +183,7 @@ impl S3Client {
         if let Some(Range { start, end }) = range {
             request = request.header("range", format!("bytes={start}-{}", end.saturating_sub(1)));
         }
-        let (parts, body) = match self.send(request).await {
+        let (parts, body) = match self.read_stored(request).await {
             Ok(response) => response.into_parts(),
             Err(error) if error.is_missing_object() => return Ok(None),
             Err(error) => return Err(error),
