@@ -215,6 +215,14 @@ groups:
         for: 5m
         annotations:
           summary: "Deliveries to {{ $labels.target }} ({{ $labels.purpose }}) keep failing. Run 'quorate status' for the cause."
+      - alert: QuorateReplicationIncomplete
+        # The counter appears with the first failure, which increase() alone would miss.
+        expr: >
+          increase(quorate_outbox_deliveries_total{purpose="replication",result="failed"}[1h]) > 0
+          or (quorate_outbox_deliveries_total{purpose="replication",result="failed"}
+          unless quorate_outbox_deliveries_total offset 1h)
+        annotations:
+          summary: "{{ $labels.target }} permanently rejected changes. Run 'quorate replication status' for the cause."
       - alert: QuorateTargetLagging
         expr: max by (job, target, purpose) (quorate_outbox_lag_seconds) > 900
         for: 5m

@@ -34,6 +34,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("access/rate_limit", 7),
     ("access/identity_providers", 7),
     ("topology", 7),
+    ("sync/target_clients", 7),
     ("sync/events", 8),
     ("sync/bucket_replication", 8),
     ("sync/bucket_import", 9),

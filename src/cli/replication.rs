@@ -10,8 +10,8 @@ use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::{ExponentialBackoff, counted};
 use quorate_sync::bucket_replication::exact::ENTRIES_LEFT_OUT;
 use quorate_sync::bucket_replication::{
-    ReplicaComparison, ReplicaMismatch, ReplicaVerification, ReplicationMode, ReplicationReport,
-    ReplicationState, ResyncRequest, VerifyReplicasRequest,
+    CHANGES_LEFT_OUT, ReplicaComparison, ReplicaMismatch, ReplicaVerification, ReplicationMode,
+    ReplicationReport, ReplicationState, ResyncRequest, VerifyReplicasRequest,
 };
 
 use super::OutputFormat;
@@ -107,12 +107,18 @@ fn is_left_out(error: &str) -> bool {
     error.starts_with(ENTRIES_LEFT_OUT)
 }
 
+/// Returns whether an error is about changes that are not retried.
+fn is_incomplete(error: &str) -> bool {
+    error.starts_with(CHANGES_LEFT_OUT)
+}
+
 fn describe_state(state: &ReplicationState) -> String {
     match &state.backfill {
         Some(backfill) => {
             format!("backfill: {} scanned, {} queued", backfill.scanned, backfill.queued)
         }
         None if state.last_error.as_deref().is_some_and(is_left_out) => "objects only".to_owned(),
+        None if state.last_error.as_deref().is_some_and(is_incomplete) => "incomplete".to_owned(),
         None if state.last_error.is_some() => "failing".to_owned(),
         None if state.rules == 0 => "disabled".to_owned(),
         None if state.caught_up => "caught up".to_owned(),
@@ -137,7 +143,9 @@ fn render_status(report: &ReplicationReport) -> String {
             format_duration(state.lag_seconds),
             describe_state(state),
         ]);
-        if let Some(note) = state.last_error.as_deref().filter(|it| is_left_out(it)) {
+        if let Some(note) =
+            state.last_error.as_deref().filter(|it| is_left_out(it) || is_incomplete(it))
+        {
             let _ = writeln!(notes, "{} to {}: {note}", state.bucket, state.target);
         } else if let Some(error) = &state.last_error {
             let _ = writeln!(

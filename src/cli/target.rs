@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 
-use quorate_admin::admin_api::{DeleteQuery, TargetInfo, TargetRequest, TargetTest, endpoints};
+use quorate_admin::admin_api::{
+    DeleteQuery, TargetChange, TargetInfo, TargetReport, TargetRequest, TargetTest, endpoints,
+};
 use quorate_base::types::decode_text;
 use quorate_registry::{OverflowPolicy, PayloadFormat, TargetKind};
 
@@ -53,8 +55,16 @@ pub(super) enum TargetCommand {
         /// Trust the system's root certificates again
         #[arg(long, conflicts_with = "ca_file")]
         no_ca_file: bool,
+        /// Connect without a proxy again
+        #[arg(long, conflicts_with = "proxy")]
+        no_proxy: bool,
+        /// Allow writes to the S3 endpoint again
+        #[arg(long, conflicts_with = "read_only")]
+        no_read_only: bool,
     },
-    /// Send a test event to a target, or list an S3 target's bucket (exit code 1 if that fails)
+    /// Send a test event, or check that an S3 target accepts listings and uploads (exit code 1 if that fails)
+    ///
+    /// The test creates no object. It attempts no upload if the target is read-only or only an import uses it.
     Test {
         /// Name of the target
         name: String,
@@ -85,6 +95,30 @@ pub(super) struct TargetArgs {
     /// Secret access key for the S3 endpoint; file:PATH or env:VARIABLE reads it from there
     #[arg(long, value_name = "SECRET", allow_hyphen_values = true)]
     secret_access_key: Option<String>,
+    /// Session token of a temporary access key; file:PATH or env:VARIABLE reads it from there
+    #[arg(long, value_name = "TOKEN", allow_hyphen_values = true)]
+    session_token: Option<String>,
+    /// AWS credentials file (INI or JSON) on every node, which nodes read again when it changes
+    #[arg(long, value_name = "PATH")]
+    credentials_file: Option<String>,
+    /// Profile in the credentials file [default: default]
+    #[arg(long, value_name = "NAME")]
+    profile: Option<String>,
+    /// OpenID Connect token on every node, which nodes exchange for credentials at --sts-url
+    #[arg(long, value_name = "PATH")]
+    web_identity_token_file: Option<String>,
+    /// Role that the web identity assumes
+    #[arg(long, value_name = "ARN")]
+    role_arn: Option<String>,
+    /// STS endpoint for the web identity
+    #[arg(long, value_name = "URL")]
+    sts_url: Option<String>,
+    /// Never write to the S3 endpoint, which is only the origin of imports
+    #[arg(long)]
+    read_only: bool,
+    /// URL of an HTTP proxy for a webhook or an S3 endpoint; file:PATH or env:VARIABLE reads it from there
+    #[arg(long, value_name = "URL")]
+    proxy: Option<String>,
     /// Bearer token of a webhook, or token of a NATS server; file:PATH or env:VARIABLE reads it
     /// from there
     #[arg(long, value_name = "TOKEN", allow_hyphen_values = true)]
@@ -144,8 +178,8 @@ fn resolve(value: String) -> anyhow::Result<String> {
 }
 
 impl TargetArgs {
-    fn into_request(self, url: Option<String>) -> anyhow::Result<TargetRequest> {
-        Ok(TargetRequest {
+    fn into_request(self, url: Option<String>) -> anyhow::Result<TargetChange> {
+        let target = TargetRequest {
             name: None,
             url: url.map(resolve).transpose()?,
             bucket: self.bucket,
@@ -164,6 +198,17 @@ impl TargetArgs {
                 OverflowArg::Block => OverflowPolicy::Block,
                 OverflowArg::Drop => OverflowPolicy::Drop,
             }),
+        };
+        Ok(TargetChange {
+            target,
+            proxy: self.proxy.map(resolve).transpose()?,
+            session_token: self.session_token.map(resolve).transpose()?,
+            credentials_file: self.credentials_file,
+            profile: self.profile,
+            web_identity_token_file: self.web_identity_token_file,
+            role_arn: self.role_arn,
+            sts_url: self.sts_url,
+            read_only: self.read_only.then_some(true),
         })
     }
 }
@@ -176,9 +221,11 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     match command {
         TargetCommand::Add { name, url, settings } => {
-            let request = TargetRequest { name: Some(name), ..settings.into_request(Some(url))? };
+            let mut request = settings.into_request(Some(url))?;
+            request.target.name = Some(name);
             let target = admin.call(endpoints::ADD_TARGET, [], &request).await?;
-            Report::formatted(output, &target, |TargetInfo { name, arn, kind, .. }| {
+            Report::formatted(output, &target, |report| {
+                let TargetInfo { name, arn, kind, .. } = &report.target;
                 let kind = kind.name();
                 format!(
                     "Added {kind} target {name}.\nARN: {arn}\nNext: quorate target test {name}\n"
@@ -194,12 +241,23 @@ pub(super) async fn run(
             &admin.call(endpoints::GET_TARGET, [&name], &()).await?,
             render_info,
         ),
-        TargetCommand::Set { name, url, settings, no_auth_token, no_ca_file } => {
+        TargetCommand::Set {
+            name,
+            url,
+            settings,
+            no_auth_token,
+            no_ca_file,
+            no_proxy,
+            no_read_only,
+        } => {
             let mut request = settings.into_request(url)?;
-            request.auth_token = no_auth_token.then(String::new).or(request.auth_token);
-            request.ca_pem = no_ca_file.then(String::new).or(request.ca_pem);
+            request.target.auth_token =
+                no_auth_token.then(String::new).or(request.target.auth_token);
+            request.target.ca_pem = no_ca_file.then(String::new).or(request.target.ca_pem);
+            request.proxy = no_proxy.then(String::new).or(request.proxy);
+            request.read_only = no_read_only.then_some(false).or(request.read_only);
             ensure!(
-                request != TargetRequest::default(),
+                request != TargetChange::default(),
                 "no change was specified; see 'quorate target set --help'"
             );
             let target = admin.call(endpoints::SET_TARGET, [&name], &request).await?;
@@ -241,13 +299,13 @@ fn incomplete_note(target: &TargetInfo) -> String {
     }
 }
 
-fn render_list(targets: &[TargetInfo]) -> String {
+fn render_list(targets: &[TargetReport]) -> String {
     let Some(first) = targets.first() else {
         return "There are no targets.\nNext: quorate target add NAME URL\n".to_owned();
     };
     let header = ["Name", "Kind", "ARN", "URL", ">Buckets", ">Pending", ">Lag", "Last error"];
     let mut table = Table::new(&header);
-    for target in targets {
+    for TargetReport { target, .. } in targets {
         let bucket = target.bucket.as_ref().map(|bucket| format!(" ({bucket})"));
         table.row([
             target.name.clone(),
@@ -260,10 +318,11 @@ fn render_list(targets: &[TargetInfo]) -> String {
             or_dash(target.last_error.as_ref()),
         ]);
     }
-    table.render() + &incomplete_note(first)
+    table.render() + &incomplete_note(&first.target)
 }
 
-fn render_info(target: &TargetInfo) -> String {
+fn render_info(report: &TargetReport) -> String {
+    let target = &report.target;
     let is_for_events = target.kind != TargetKind::S3;
     let allow =
         if target.allow.is_empty() { "every bucket".into() } else { target.allow.join(", ") };
@@ -277,6 +336,14 @@ fn render_info(target: &TargetInfo) -> String {
         ("Bucket", target.bucket.clone()),
         ("Region", target.region.clone()),
         ("Access key ID", target.access_key_id.clone()),
+        ("Session token", report.has_session_token.then(|| "set".to_owned())),
+        ("Credentials", report.credentials_file.clone()),
+        ("Profile", report.profile.clone()),
+        ("Web identity", report.web_identity_token_file.clone()),
+        ("Role", report.role_arn.clone()),
+        ("STS URL", report.sts_url.clone()),
+        ("Access", report.read_only.then(|| "read-only".to_owned())),
+        ("Proxy", report.proxy.clone()),
         ("Token", target.has_auth_token.then(|| "set".to_owned())),
         ("CA", target.has_ca.then(|| "custom".to_owned())),
         ("Allowed", Some(allow)),

@@ -30,14 +30,20 @@ impl Node {
         for wanted in targets {
             let (registry, name) = (self.registry(), wanted.name.as_str());
             let edit = |target: &mut Target| {
-                (target.url, target.auth_token) = (wanted.url.clone(), wanted.auth_token.clone());
+                target.set_url(wanted.url.clone());
+                target.auth_token.clone_from(&wanted.auth_token);
                 Ok(())
             };
             let result = match registry.target(name) {
                 Some(it) if it.kind() != TargetKind::Webhook => {
                     Err(TargetError::Exists(name.into()))
                 }
-                Some(it) if it.url == wanted.url && it.auth_token == wanted.auth_token => continue,
+                Some(it)
+                    if it.url.expose() == wanted.url.expose()
+                        && it.auth_token == wanted.auth_token =>
+                {
+                    continue;
+                }
                 Some(_) => Box::pin(registry.update_target(name, edit)).await,
                 None => Box::pin(registry.add_target(wanted.clone())).await,
             };

@@ -76,8 +76,9 @@ pub use service::Registry;
 pub use site_link::{DecidingSite, DeletingSite, SiteLink};
 pub use site_rows::{MEMBERSHIP_DOCUMENT, RESTORE_DOCUMENT};
 pub use targets::{
-    ALLOW_ACCOUNT_PREFIX, DEFAULT_BACKLOG_LIMIT, InvalidTargetUrl, OverflowPolicy, PayloadFormat,
-    Protocol, RemoteBucket, Target, TargetError, TargetKind, TargetUrl, parse_target_arn,
+    ALLOW_ACCOUNT_PREFIX, ConnectionSettings, DEFAULT_BACKLOG_LIMIT, InvalidTargetUrl,
+    OverflowPolicy, PayloadFormat, Protocol, RemoteBucket, Target, TargetError, TargetKind,
+    TargetUrl, parse_target_arn,
 };
 
 pub use changes::call_peer;

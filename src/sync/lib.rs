@@ -4,3 +4,4 @@ pub mod bucket_import;
 pub mod bucket_replication;
 pub mod events;
 pub mod sites;
+mod target_clients;

@@ -54,7 +54,7 @@ use super::rebuild::RebuildApproval;
 use super::repair::{RepairReport, RepairRequest};
 use super::secret::{SecretChange, SecretReport};
 use super::sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
-use super::targets::{TargetInfo, TargetRequest, TargetTest};
+use super::targets::{TargetChange, TargetReport, TargetTest};
 use super::workers::WorkersReport;
 
 macro_rules! endpoints {
@@ -257,13 +257,13 @@ endpoints! {
 
     "targets" {
         /// List the targets with their backlogs.
-        LIST_TARGETS: GET "/v1/targets", () => OK Vec<TargetInfo>;
+        LIST_TARGETS: GET "/v1/targets", () => OK Vec<TargetReport>;
         /// Add a target. Repeating the request has no effect.
-        ADD_TARGET: POST "/v1/targets", Body<TargetRequest> => CREATED TargetInfo;
+        ADD_TARGET: POST "/v1/targets", Body<TargetChange> => CREATED TargetReport;
         /// Get a target.
-        GET_TARGET: GET "/v1/targets/{name}", () => OK TargetInfo;
+        GET_TARGET: GET "/v1/targets/{name}", () => OK TargetReport;
         /// Change a target. Its backlog is kept.
-        SET_TARGET: PATCH "/v1/targets/{name}", Body<TargetRequest> => OK TargetInfo;
+        SET_TARGET: PATCH "/v1/targets/{name}", Body<TargetChange> => OK TargetReport;
         /// Remove a target. Without `force`, the request fails with `DANGEROUS` if a bucket uses
         /// the target.
         REMOVE_TARGET: DELETE "/v1/targets/{name}", Query<DeleteQuery> => NO_CONTENT ();

@@ -96,7 +96,9 @@ pub use repair::{
 pub use router::{AdminToken, misrouted_endpoints, routes, routes_with};
 pub use secret::{CREDENTIALS_SEALED, NodeSecret, RotationStage, SecretChange, SecretReport};
 pub use sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
-pub use targets::{TargetControl, TargetInfo, TargetRequest, TargetTest, TargetUse};
+pub use targets::{
+    TargetChange, TargetControl, TargetInfo, TargetReport, TargetRequest, TargetTest, TargetUse,
+};
 pub use workers::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
 
 #[cfg(test)]

@@ -43,6 +43,84 @@ pub struct TargetRequest {
     pub overflow: Option<OverflowPolicy>,
 }
 
+/// The settings of a new target, or the changes to an existing one. An omitted field keeps its
+/// default or current value, and an empty string removes an optional setting. A new secret access key,
+/// credentials file or token file replaces the previous source of credentials.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TargetChange {
+    /// The address, the access key and the limits.
+    #[serde(flatten)]
+    pub target: TargetRequest,
+    /// The HTTP proxy of a webhook or an S3 target, as `http://[USER:PASSWORD@]HOST:PORT`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
+    /// The session token of a temporary access key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session_token: Option<String>,
+    /// The absolute path, on every node, of a file with credentials for an S3 endpoint.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub credentials_file: Option<String>,
+    /// The profile in the credentials file; the default is `default`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub profile: Option<String>,
+    /// The absolute path, on every node, of a token for AssumeRoleWithWebIdentity.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub web_identity_token_file: Option<String>,
+    /// The role that the web identity assumes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role_arn: Option<String>,
+    /// The STS endpoint that receives the web identity token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sts_url: Option<String>,
+    /// Whether nodes never write to the S3 target; the default is `false`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub read_only: Option<bool>,
+}
+
+/// A target with its backlog and its connection settings, and without its secrets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TargetReport {
+    /// The target and its backlog.
+    #[serde(flatten)]
+    pub target: TargetInfo,
+    /// The HTTP proxy, with `***` in place of a password.
+    pub proxy: Option<String>,
+    /// Whether the stored access key has a session token.
+    #[serde(default)]
+    pub has_session_token: bool,
+    /// The absolute path, on every node, of a file with credentials for an S3 endpoint.
+    pub credentials_file: Option<String>,
+    /// The profile in the credentials file; the default is `default`.
+    pub profile: Option<String>,
+    /// The absolute path, on every node, of a token for AssumeRoleWithWebIdentity.
+    pub web_identity_token_file: Option<String>,
+    /// The role that the web identity assumes.
+    pub role_arn: Option<String>,
+    /// The STS endpoint that receives the web identity token.
+    pub sts_url: Option<String>,
+    /// Whether nodes never write to the S3 target.
+    #[serde(default)]
+    pub read_only: bool,
+}
+
+impl TargetReport {
+    pub(super) fn new(info: TargetInfo, target: &Target) -> Self {
+        let settings = target.connection().clone();
+        Self {
+            target: info,
+            proxy: settings.proxy.map(|url| url.to_string()),
+            has_session_token: settings.session_token.is_some(),
+            credentials_file: settings.credentials_file,
+            profile: settings.profile,
+            web_identity_token_file: settings.web_identity_token_file,
+            role_arn: settings.role_arn,
+            sts_url: settings.sts_url.map(|url| url.to_string()),
+            read_only: settings.read_only,
+        }
+    }
+}
+
 /// One bucket's use of a target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TargetUse {
@@ -54,7 +132,8 @@ pub struct TargetUse {
     pub pending: u64,
     /// The age of the oldest pending change, in seconds.
     pub lag_seconds: u64,
-    /// The error of the latest delivery; `null` if it succeeded or nothing is pending.
+    /// The error of the latest delivery, or the reason that changes were left out; `null` if there
+    /// is neither.
     pub last_error: Option<String>,
 }
 
@@ -73,7 +152,7 @@ pub struct TargetInfo {
     pub bucket: Option<String>,
     /// The region of the S3 endpoint; `null` for an event target.
     pub region: Option<String>,
-    /// The access key ID for the S3 endpoint; `null` for an event target.
+    /// The access key ID for the S3 endpoint; `null` if the target stores none.
     pub access_key_id: Option<String>,
     /// Whether the target has a token.
     pub has_auth_token: bool,
@@ -108,7 +187,7 @@ pub struct TargetTest {
     pub name: String,
     /// The name of the node that ran the test.
     pub node: String,
-    /// Whether the target acknowledged the test event, or listed its bucket.
+    /// Whether the target acknowledged the test event, or listed its bucket and accepted an upload.
     pub ok: bool,
     /// The duration of the test, in milliseconds.
     pub duration_ms: u64,
@@ -147,7 +226,9 @@ impl TargetInfo {
             url: target.url.to_string(),
             bucket: remote.map(|remote| remote.bucket.clone()),
             region: remote.map(|remote| remote.region.clone()),
-            access_key_id: remote.map(|remote| remote.access_key_id.clone()),
+            access_key_id: remote
+                .map(|remote| remote.access_key_id.clone())
+                .filter(|id| !id.is_empty()),
             has_auth_token: target.auth_token.is_some(),
             has_ca: target.ca_pem.is_some(),
             allow: target.allow.clone(),

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::body::BodySource;
+use crate::checksum::{Checksum, split_by_compatibility};
 use crate::condition::WriteCondition;
 use crate::encryption::{Encryption, NewEncryption};
 use crate::error::CatalogError;
@@ -93,14 +94,17 @@ impl Catalog {
         if metadata.parts.is_empty() {
             let stored = self.store_body(params, body, encryption, SmallBodies::Store).await?;
             (metadata.body, metadata.encryption) = (stored.body_location, stored.encryption);
+            adopt_checksums(metadata, stored.checksums);
             return Ok(stored.inline);
         }
-        let (mut extents, mut salts) = (Vec::new(), Vec::new());
+        let (mut extents, mut salts, mut checksums) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..metadata.parts.len() {
             let part = self.stream_part(params.clone(), body, encryption.clone()).await?;
             extents.extend(self.extents_of(bucket, &part.body_location).await?);
             salts.extend(part.encryption.and_then(|encryption| encryption.salt()));
+            checksums = part.checksums;
         }
+        adopt_checksums(metadata, checksums);
         metadata.body = self.body_location(params, extents).await?;
         metadata.encryption = encryption.map(|encryption| Box::new(encryption.with_salts(salts)));
         Ok(Bytes::new())
@@ -221,5 +225,13 @@ impl Catalog {
                 _ => return Ok(page),
             }
         }
+    }
+}
+
+/// Stores the checksums of the whole object that the end of its body has confirmed, unless the
+/// origin's description already had some.
+fn adopt_checksums(metadata: &mut StoredObject, confirmed: Vec<Checksum>) {
+    if metadata.all_checksums().is_empty() {
+        (metadata.checksums, metadata.later_checksums) = split_by_compatibility(confirmed);
     }
 }

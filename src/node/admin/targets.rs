@@ -11,6 +11,7 @@ use quorate_base::types::counted;
 use quorate_catalog::BacklogReport;
 use quorate_registry::settings::{BucketSettings, Purpose};
 use quorate_registry::{BucketRecord, RegistryError, Target, TargetError};
+use quorate_sync::bucket_replication::describe_rejections;
 
 use super::control::AdminBackend;
 
@@ -48,7 +49,9 @@ impl AdminBackend {
                     purpose: own.purpose(),
                     pending: backlog.map_or(0, |it| it.pending),
                     lag_seconds: now.0.saturating_sub(oldest.0) / 1000,
-                    last_error: backlog.and_then(|it| it.error.clone()),
+                    last_error: backlog
+                        .and_then(|it| it.error.clone())
+                        .or_else(|| describe_rejections(self.node.registry(), bucket, own)),
                 });
             }
         }
@@ -110,8 +113,12 @@ impl TargetControl for AdminBackend {
     async fn test_target(&self, target: &Arc<Target>) -> Result<TargetTest, AdminError> {
         let not_started = || AdminError::new(ErrorKind::Unavailable, "the node is still starting");
         let notifier = self.node.notifier.get().ok_or_else(not_started)?;
+        let replicator = self.node.replicator.get().ok_or_else(not_started)?;
         let started = self.node.environment().clock.monotonic();
-        let error = notifier.test(target).await.err();
+        let error = match notifier.test(target).await {
+            Ok(()) => replicator.test_uploads(target).await.err(),
+            Err(error) => Some(error),
+        };
         let duration = self.node.environment().clock.monotonic().since(started);
         Ok(TargetTest {
             name: target.name.clone(),

@@ -6,7 +6,7 @@
 
 use async_trait::async_trait;
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions, QueueDeclareOptions};
-use lapin::tcp::OwnedTLSConfig;
+use lapin::tcp::{AMQPUriTcpExt, OwnedTLSConfig, RustlsConnector};
 use lapin::types::FieldTable;
 use lapin::uri::{AMQPScheme, AMQPUri};
 use lapin::{BasicProperties, Channel, Confirmation, Connection, ConnectionProperties};
@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use quorate_registry::{Target, TargetUrl};
 use quorate_sync::events::{EventMessage, PublishError, Publisher};
 
-use super::{CLIENT_NAME, failure};
+use super::{CLIENT_NAME, failure, tls_of};
 
 /// The time limit for establishing a TCP connection, in milliseconds.
 const CONNECT_TIMEOUT_MILLIS: u64 = 5_000;
@@ -47,6 +47,23 @@ fn uri_of(url: &TargetUrl) -> AMQPUri {
     uri
 }
 
+/// Connects with the TLS configuration of the other targets, which accepts a self-signed certificate.
+async fn connect_pinned(url: &TargetUrl, tls: rustls::ClientConfig) -> lapin::Result<Connection> {
+    let (connector, runtime) = (RustlsConnector::from(tls), lapin::runtime::default_runtime()?);
+    let properties = ConnectionProperties::default().with_connection_name(CLIENT_NAME.into());
+    let uri = AMQPUri { scheme: AMQPScheme::AMQP, ..uri_of(url) };
+    Connection::connector(
+        uri,
+        runtime,
+        async move |uri, runtime| {
+            let plain = AMQPUriTcpExt::connect_async(&uri, &runtime).await?;
+            Ok(plain.into_rustls(&connector, &uri.authority.host).await?)
+        },
+        properties,
+    )
+    .await
+}
+
 impl Producer {
     pub(super) async fn connect(target: &Target) -> Result<Self, PublishError> {
         let failed = |error: lapin::Error| failure("cannot connect to the AMQP broker", &error);
@@ -54,9 +71,19 @@ impl Producer {
         let properties = ConnectionProperties::default().with_connection_name(CLIENT_NAME.into());
         let tls = OwnedTLSConfig { cert_chain: target.ca_pem.clone(), ..<_>::default() };
         let connecting = Connection::connect_uri_with_config(uri_of(url), properties, tls, runtime);
+        let mut connection = Box::pin(connecting).await;
+        // lapin's own configuration comes first, because it also trusts the system's roots.
+        let is_untrusted =
+            connection.as_ref().is_err_and(|it| it.to_string().contains("certificate"));
+        if is_untrusted
+            && target.ca_pem.is_some()
+            && let Some(tls) = tls_of(target)?
+        {
+            connection = Box::pin(connect_pinned(url, tls)).await;
+        }
         let queue = url.parameter("queue");
         let producer = Self {
-            connection: Box::pin(connecting).await.map_err(failed)?,
+            connection: connection.map_err(failed)?,
             exchange: url.parameter("exchange").unwrap_or_default(),
             routing_key: queue.clone().or_else(|| url.parameter("routing_key")).unwrap_or_default(),
             idle: Mutex::default(),

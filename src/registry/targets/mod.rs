@@ -6,6 +6,7 @@
 //! secret or allow list applies to pending changes too. A component that caches a connection can
 //! compare targets with `==` to notice such a change.
 
+mod connection;
 mod url;
 
 #[cfg(test)]
@@ -25,7 +26,9 @@ use crate::service::Registry;
 use crate::settings::Purpose;
 use crate::settings::policy::AccountNumber;
 use quorate_base::env::UnixMillis;
+use quorate_cluster::membership::facts::SITE_MERGE_REVISION;
 
+pub use connection::ConnectionSettings;
 pub use url::{InvalidTargetUrl, Protocol, TargetUrl};
 
 /// The prefix of the name of a target's document.
@@ -102,7 +105,7 @@ pub struct RemoteBucket {
     pub bucket: String,
     /// The region for which requests are signed.
     pub region: String,
-    /// The access key ID.
+    /// The access key ID. It is empty if the credentials come from a file or a web identity.
     pub access_key_id: String,
     /// The secret access key.
     pub secret_access_key: Secret,
@@ -114,6 +117,7 @@ pub struct Target {
     /// The name, which has up to 64 letters, digits, dots, hyphens and underscores.
     pub name: String,
     /// The address. The URL of an S3 target has no user, password or query.
+    #[serde(flatten, with = "connection")]
     pub url: TargetUrl,
     /// The remote bucket, if this is an S3 target.
     pub s3: Option<RemoteBucket>,
@@ -237,11 +241,8 @@ impl Target {
             require(is_plain, "the URL of an S3 target must have no user, password or query")?;
             require(is_name(&remote.bucket), "the name of the remote bucket is invalid")?;
             require(is_name(&remote.region), "the name of the region is invalid")?;
-            require(
-                is_printable(&remote.access_key_id) && !remote.secret_access_key.0.is_empty(),
-                "an S3 target needs an access key ID and a secret access key",
-            )?;
         }
+        self.validate_connection()?;
         if let Some(token) = &self.auth_token {
             let takes_token = matches!(self.kind(), TargetKind::Webhook | TargetKind::Nats);
             require(takes_token, "only webhooks and NATS servers take a token")?;
@@ -344,13 +345,27 @@ impl Registry {
         buckets
     }
 
+    /// Checks that a target is valid, and that every member applies all of its settings.
+    fn check_target(&self, target: &Target) -> Result<(), TargetError> {
+        target.validate()?;
+        if target.connection().is_default() {
+            return Ok(());
+        }
+        let older = self.coordinator.member_below(SITE_MERGE_REVISION);
+        let Some(older) = older.map_err(RegistryError::from)? else { return Ok(()) };
+        Err(TargetError::Invalid(format!(
+            "node {older} runs a release that does not support proxies, temporary credentials or \
+             read-only targets; upgrade it first"
+        )))
+    }
+
     /// Adds a target and sets its creation time. Adding an identical target again has no effect.
     ///
     /// # Errors
     /// Returns [`TargetError::Invalid`], [`TargetError::Exists`], or [`TargetError::Registry`] if
     /// the metadata voters have no quorum or a member must be upgraded first.
     pub async fn add_target(&self, target: Target) -> Result<Target, TargetError> {
-        target.validate()?;
+        self.check_target(&target)?;
         let now = self.coordinator.context().clock.wall();
         let add = |stored: &mut Option<Target>| {
             let created = stored.as_ref().map_or(now, |stored| stored.created);
@@ -386,7 +401,7 @@ impl Registry {
                               target with another name";
                 return Err(TargetError::Invalid(reason.to_owned()));
             }
-            target.validate().map(|()| target.clone())
+            self.check_target(target).map(|()| target.clone())
         };
         self.change_document(&document_name(name), update).await
     }

@@ -11,7 +11,9 @@ use http_body_util::BodyExt as _;
 
 use quorate_base::codec::Md5;
 use quorate_base::env::Clock;
-use quorate_catalog::{BodyError, BodyMd5, BodySource, ChecksumHasher, OriginObject, VerifiedBody};
+use quorate_catalog::{
+    BodyError, BodyMd5, BodySource, Checksum, ChecksumHasher, OriginObject, VerifiedBody,
+};
 use quorate_network::client::outbound::OutboundBody;
 
 /// The rate that the origin must sustain, in bytes per second. Without it, an origin that trickles
@@ -27,6 +29,14 @@ pub(super) enum EtagKind {
     Digest,
     /// The ETag cannot be computed from the data.
     Opaque,
+}
+
+/// A checksum that covers either the data or the checksums of the parts.
+struct AmbiguousChecksum {
+    expected: Checksum,
+    whole: ChecksumHasher,
+    part: ChecksumHasher,
+    composite: ChecksumHasher,
 }
 
 /// A body that ends after each part, and checks the whole object when its last part is verified.
@@ -46,6 +56,9 @@ pub(super) struct OriginBody {
     md5_of_parts: Md5,
     expected_etag: Option<String>,
     checksums: Vec<(ChecksumHasher, String)>,
+    ambiguous: Vec<AmbiguousChecksum>,
+    /// Whether `parts` has the boundaries with which the object was uploaded.
+    has_original_parts: bool,
 }
 
 fn mismatch(problem: String) -> BodyError {
@@ -71,6 +84,8 @@ impl OriginBody {
             part_count: parts.len(),
             parts,
             position: 0,
+            ambiguous: Vec::new(),
+            has_original_parts: !object.parts.is_empty() || object.etag.ends_with("-1"),
             md5: Md5::default(),
             md5_of_parts: Md5::default(),
             expected_etag: (etag == EtagKind::Digest).then(|| object.etag.to_ascii_lowercase()),
@@ -78,6 +93,34 @@ impl OriginBody {
                 .map(|it| (ChecksumHasher::new(it.algorithm), it.value.clone()))
                 .collect(),
         }
+    }
+
+    /// Adds checksums that must match as either full-object or composite checksums.
+    pub(super) fn expect_either_kind(&mut self, checksums: Vec<Checksum>) {
+        for expected in checksums {
+            let [whole, part, composite] = [expected.algorithm; 3].map(ChecksumHasher::new);
+            self.ambiguous.push(AmbiguousChecksum { expected, whole, part, composite });
+        }
+    }
+
+    /// Verifies the ambiguous checksums, and returns those that cover the whole object.
+    fn resolve_ambiguous(&mut self) -> Result<Vec<Checksum>, BodyError> {
+        let mut confirmed = Vec::new();
+        for AmbiguousChecksum { expected, whole, composite, .. } in
+            std::mem::take(&mut self.ambiguous)
+        {
+            if STANDARD.encode(whole.finish()) == expected.value {
+                confirmed.push(expected);
+            } else if self.has_original_parts
+                && STANDARD.encode(composite.finish()) != expected.value
+            {
+                return Err(mismatch(format!(
+                    "the data does not have the checksum {}",
+                    expected.value
+                )));
+            }
+        }
+        Ok(confirmed)
     }
 
     /// Receives the next bytes. It needs no timer, because the client ends a stalled transfer.
@@ -134,6 +177,10 @@ impl BodySource for OriginBody {
         self.position += piece.len() as u64;
         self.md5.update(&piece);
         self.checksums.iter_mut().for_each(|(hasher, _)| hasher.update(&piece));
+        for checksum in &mut self.ambiguous {
+            checksum.whole.update(&piece);
+            checksum.part.update(&piece);
+        }
         Ok(Some(piece))
     }
 
@@ -143,10 +190,16 @@ impl BodySource for OriginBody {
         }
         let md5 = std::mem::take(&mut self.md5).finish();
         self.md5_of_parts.update(&md5);
+        for AmbiguousChecksum { expected, part, composite, .. } in &mut self.ambiguous {
+            composite
+                .update(&std::mem::replace(part, ChecksumHasher::new(expected.algorithm)).finish());
+        }
+        let mut checksums = Vec::new();
         if self.parts.is_empty() {
             self.verify_object(md5)?;
+            checksums = self.resolve_ambiguous()?;
         }
-        Ok(VerifiedBody { md5: BodyMd5::Known(md5), checksums: Vec::new() })
+        Ok(VerifiedBody { md5: BodyMd5::Known(md5), checksums })
     }
 }
 

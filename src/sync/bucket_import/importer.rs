@@ -20,14 +20,13 @@ use quorate_catalog::{
     Catalog, CatalogError, Origin, OriginObject, OriginPage, OriginQuery, OriginRead, import_of,
 };
 use quorate_network::client::outbound::Connector;
-use quorate_network::client::s3::S3Client;
-use quorate_network::client::{Credentials, Endpoint};
 use quorate_registry::settings::{Subscription, SubscriptionId};
 use quorate_registry::{BucketRecord, Registry, Target};
 
 use super::error::ImportError;
 use super::metrics;
 use super::remote::{RemoteOrigin, importer_agent};
+use crate::target_clients::S3Clients;
 
 /// Size up to which a read waits for the object's copy, in bytes. A GET streams a larger object from
 /// the origin while it is copied in the background.
@@ -55,7 +54,7 @@ type SharedCopy = Shared<BoxFuture<'static, CopyResult>>;
 /// A node's component for imports.
 pub struct Importer {
     pub(super) catalog: Catalog,
-    connector: Arc<dyn Connector>,
+    clients: S3Clients,
     pub(super) this: Weak<Self>,
     copies: Mutex<BTreeMap<CopyId, SharedCopy>>,
 }
@@ -67,7 +66,8 @@ impl Importer {
     pub fn new(catalog: Catalog, connector: Arc<dyn Connector>) -> Arc<Self> {
         Arc::new_cyclic(|this: &Weak<Self>| {
             catalog.rely_on_origin(Weak::<Self>::clone(this));
-            Self { catalog, connector, this: Weak::clone(this), copies: Mutex::default() }
+            let clients = S3Clients::new(connector);
+            Self { catalog, clients, this: Weak::clone(this), copies: Mutex::default() }
         })
     }
 
@@ -89,23 +89,10 @@ impl Importer {
 
     /// Returns a client for the bucket that `target` names.
     pub(super) fn connect(&self, target: &Target) -> Result<RemoteOrigin, ImportError> {
-        let invalid = |problem: &dyn std::fmt::Display| {
-            ImportError::Invalid(format!("cannot import from '{}': {problem}", target.name))
-        };
-        let remote = target.s3.as_ref();
-        let remote =
-            remote.ok_or_else(|| invalid(&"it is not an S3 target; add one with --bucket"))?;
-        let endpoint = target.url.expose().parse().ok().and_then(|url| Endpoint::of(&url));
-        let endpoint = endpoint.ok_or_else(|| invalid(&"its URL is invalid"))?;
-        let outbound =
-            self.connector.outbound(target.ca_pem.as_deref()).map_err(|it| invalid(&it))?;
-        let credentials = Credentials {
-            access_key_id: remote.access_key_id.clone(),
-            secret_access_key: remote.secret_access_key.0.clone(),
-            region: remote.region.clone(),
-        };
-        let clock = Arc::clone(self.clock());
-        Ok(RemoteOrigin(S3Client::new(outbound, clock, endpoint, &remote.bucket, credentials)))
+        let client = self.clients.of(target, self.registry(), self.clock());
+        client.map(RemoteOrigin).map_err(|error| {
+            ImportError::Invalid(format!("cannot import from '{}': {error}", target.name))
+        })
     }
 
     /// Returns a client that imports from the target `name` into `bucket`.
@@ -229,8 +216,8 @@ impl Importer {
         }
         self.keep_served(bucket, key, object.size).await?;
         object.tags = origin.tags(key).await?;
-        let (key, etag) = (key.clone(), object.etag.clone());
-        let reader = move |range| origin.clone().read(key.clone(), etag.clone(), range);
+        let (key, described) = (key.clone(), object.clone());
+        let reader = move |range| origin.clone().read(key.clone(), &described, range);
         Ok(OriginRead::Remote(object, Arc::new(reader)))
     }
 

@@ -161,6 +161,22 @@ impl RemoteOrigin {
         Err(ImportError::Unavailable(reason.to_owned()))
     }
 
+    /// Returns whether the origin lists an object with exactly this key.
+    pub(super) async fn lists_exactly(&self, key: &str) -> Result<bool, ImportError> {
+        let mut token: Option<String> = None;
+        for _ in 0..PAGES_MAX {
+            let request =
+                ListQuery { prefix: key, continuation: token.as_deref(), ..ListQuery::default() };
+            let page = self.page(request).await?;
+            // A key precedes all other keys that start with it.
+            if !page.objects.is_empty() || page.next.is_none() {
+                return Ok(page.objects.iter().any(|object| object.key == key));
+            }
+            token = page.next;
+        }
+        Err(malformed("the listing does not advance"))
+    }
+
     async fn page(&self, request: ListQuery<'_>) -> Result<ObjectPage, ImportError> {
         let is_first = request.start_after.or(request.continuation).is_none();
         match self.0.list_objects(request).await {

@@ -20,6 +20,7 @@ use quorate_registry::settings::Tags;
 
 use super::body::{EtagKind, OriginBody};
 use super::error::ImportError;
+use crate::bucket_replication::{is_irregular_key, lacks_tagging};
 
 /// The headers that are stored with an object, in addition to its user metadata.
 const STORED_HEADERS: [&str; 7] = [
@@ -69,6 +70,24 @@ fn part_count(etag: &str) -> Option<usize> {
     etag.split_once('-')?.1.parse().ok().filter(|count| (2..=PARTS_MAX).contains(count))
 }
 
+/// Returns the checksums in `head` that are not marked as composite.
+fn checksums_of(head: &RemoteHead) -> Vec<Checksum> {
+    let checksum = |algorithm: ChecksumAlgorithm| {
+        let name = format!("x-amz-checksum-{algorithm:?}").to_ascii_lowercase();
+        // A composite checksum ends with the number of parts, which Base64 cannot contain.
+        let is_whole = head.header("x-amz-checksum-type") != Some("COMPOSITE");
+        let value =
+            head.header(&name).filter(|it| is_whole && !it.contains('-') && it.len() <= 88)?;
+        Some(Checksum { algorithm, kind: ChecksumKind::FullObject, value: value.to_owned() })
+    };
+    ChecksumAlgorithm::ALL.into_iter().filter_map(checksum).collect()
+}
+
+/// Returns whether only the data shows if a checksum is composite. Garage marks neither type.
+fn is_checksum_ambiguous(head: &RemoteHead) -> bool {
+    head.etag.contains('-') && head.header("x-amz-checksum-type").is_none()
+}
+
 /// Returns the object that `head` describes, without tags and parts.
 fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> {
     let mut headers = Vec::new();
@@ -98,17 +117,10 @@ fn object_of(head: &RemoteHead) -> Result<OriginObject, ImportError> {
         return Err(malformed("the ETag is missing, too long or malformed"));
     }
     let modified = head.last_modified.ok_or_else(|| malformed("Last-Modified is missing"))?;
-    let checksum = |algorithm: ChecksumAlgorithm| {
-        let name = format!("x-amz-checksum-{algorithm:?}").to_ascii_lowercase();
-        // A composite checksum ends with the number of parts, which Base64 cannot contain.
-        let is_whole = head.header("x-amz-checksum-type") != Some("COMPOSITE");
-        let value =
-            head.header(&name).filter(|it| is_whole && !it.contains('-') && it.len() <= 88)?;
-        Some(Checksum { algorithm, kind: ChecksumKind::FullObject, value: value.to_owned() })
-    };
+
     Ok(OriginObject {
         headers,
-        checksums: ChecksumAlgorithm::ALL.into_iter().filter_map(checksum).collect(),
+        checksums: if is_checksum_ambiguous(head) { Vec::new() } else { checksums_of(head) },
         is_encrypted: head.header(ENCRYPTION_HEADER).is_some(),
         ..OriginObject::listed(head.size, head.etag.clone(), modified)
     })
@@ -134,9 +146,13 @@ pub(super) struct RemoteOrigin(pub(super) S3Client);
 impl RemoteOrigin {
     /// Returns the metadata of an object without its tags, or `None` if the key does not exist.
     pub(super) async fn head(&self, key: &Key) -> Result<Option<OriginObject>, ImportError> {
+        if self.is_alias(key).await? {
+            return Ok(None);
+        }
         let request = S3Request::new(Method::HEAD, key.as_str());
-        let head = match self.0.execute(request.header("x-amz-checksum-mode", "ENABLED")).await {
-            Ok(headers) => Some(RemoteHead::of(headers)?),
+        let head = match self.0.read_stored(request.header("x-amz-checksum-mode", "ENABLED")).await
+        {
+            Ok(response) => Some(RemoteHead::of(response.into_parts().0.headers)?),
             // Only the error code of a GET distinguishes a missing key from a missing bucket.
             Err(error) if matches!(error.status(), Some(400 | 404)) => {
                 let head = self.get(key, HeaderMap::new()).await?.map(|(head, _)| head);
@@ -146,6 +162,12 @@ impl RemoteOrigin {
             Err(error) => return Err(error.into()),
         };
         head.as_ref().map(object_of).transpose()
+    }
+
+    /// Returns whether the origin could answer for `key` only with the object of another key, such as
+    /// `secret` for `/secret`. A client would otherwise escape a policy that names the other key.
+    async fn is_alias(&self, key: &Key) -> Result<bool, ImportError> {
+        Ok(is_irregular_key(key.as_str()) && !Box::pin(self.lists_exactly(key.as_str())).await?)
     }
 
     async fn get(
@@ -165,8 +187,7 @@ impl RemoteOrigin {
     /// Returns the tags of an object. An origin without tagging has none.
     pub(super) async fn tags(&self, key: &Key) -> Result<Tags, ImportError> {
         let pairs = match self.0.get_tags(key.as_str(), None).await {
-            Err(error) if matches!(error.status(), Some(405 | 501)) => Vec::new(),
-            Err(error) if matches!(error.code(), "NoSuchTagSet" | "NotImplemented") => Vec::new(),
+            Err(error) if lacks_tagging(&error) || error.code() == "NoSuchTagSet" => Vec::new(),
             result => result?,
         };
         let invalid =
@@ -180,6 +201,9 @@ impl RemoteOrigin {
         key: &Key,
         clock: Arc<dyn Clock>,
     ) -> Result<Option<(OriginObject, OriginBody)>, ImportError> {
+        if self.is_alias(key).await? {
+            return Ok(None);
+        }
         let Some((mut head, mut body)) = self.get(key, HeaderMap::new()).await? else {
             return Ok(None);
         };
@@ -200,7 +224,10 @@ impl RemoteOrigin {
         if count != Some("0") && (count.is_some() || !has_bug("import-trusts-tag-count")) {
             object.tags = self.tags(key).await?;
         }
-        let body = OriginBody::new(body, &object, etag_kind(&head, &object), clock);
+        let mut body = OriginBody::new(body, &object, etag_kind(&head, &object), clock);
+        if is_checksum_ambiguous(&head) {
+            body.expect_either_kind(checksums_of(&head));
+        }
         Ok(Some((object, body)))
     }
 
@@ -230,15 +257,21 @@ impl RemoteOrigin {
         Ok(if sizes.len() == count && total == Some(object.size) { sizes } else { Vec::new() })
     }
 
-    /// Streams a range of the object with this ETag.
+    /// Streams a range of `object`, unless the origin has replaced it.
     pub(super) fn read(
         self,
         key: Key,
-        etag: String,
+        object: &OriginObject,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, CatalogError>> {
+        let (etag, mut headers) = (object.etag.clone(), if_match(&object.etag));
+        // A service that decompresses the object ignores the range.
+        if object.headers.iter().any(|(name, value)| name == "content-encoding" && value == "gzip")
+        {
+            headers.insert("accept-encoding", HeaderValue::from_static("gzip"));
+        }
         let opened = async move {
-            match self.0.get_object(key.as_str(), Some(range), if_match(&etag)).await? {
+            match self.0.get_object(key.as_str(), Some(range), headers).await? {
                 Some((head, body)) if head.etag == etag => {
                     let broken = |error: Box<_>| ImportError::Corrupt(format!("{error}"));
                     Ok(body.into_data_stream().map_err(broken))

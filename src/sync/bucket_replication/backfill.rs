@@ -37,6 +37,7 @@ use quorate_registry::{BucketRecord, Registry, RegistryError};
 
 use super::entry_coverage::EntryCoverage;
 use super::metrics::BACKFILL_QUEUED;
+use super::rejections::{REJECTIONS_PREFIX, Rejections};
 
 /// The prefix of the names of checkpoints. They are local to a cluster.
 const DOCUMENT_PREFIX: &str = "local/backfill:";
@@ -163,8 +164,9 @@ impl Backfill {
     /// Advances each scan by one page.
     async fn step(&mut self) -> NextStep {
         let registry = self.catalog.registry().clone();
-        let checkpoints =
-            [DOCUMENT_PREFIX, ENTRY_COVERAGE_PREFIX].map(|it| registry.document_names(it)).concat();
+        let checkpoints = [DOCUMENT_PREFIX, ENTRY_COVERAGE_PREFIX, REJECTIONS_PREFIX]
+            .map(|it| registry.document_names(it))
+            .concat();
         if (!registry.has_subscriptions() && checkpoints.is_empty()) || !self.is_responsible() {
             self.scans.clear();
             return NextStep::after(IDLE_INTERVAL);
@@ -184,6 +186,7 @@ impl Backfill {
                 let entries =
                     EntryCoverage { catalog: &self.catalog, bucket: &bucket, subscription };
                 needed.insert(entries.document_name());
+                needed.insert(Rejections::of(&registry, &bucket, subscription).name);
                 needed.extend(
                     needs_backfill(subscription).then(|| document_name(&bucket, subscription)),
                 );

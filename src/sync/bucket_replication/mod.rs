@@ -11,13 +11,17 @@ pub mod exact;
 mod listing_cursor;
 mod metrics;
 mod plain;
+mod rejections;
 mod replicator;
 mod reports;
 mod status;
+mod upload_probe;
 mod verification;
 
 pub use backfill::{BackfillProgress, backfill_worker};
 pub(crate) use listing_cursor::ListingCursor;
+pub(crate) use plain::{is_irregular_key, lacks_tagging};
+pub use rejections::{CHANGES_LEFT_OUT, describe_rejections};
 pub use replicator::Replicator;
 pub use reports::{
     ReplicaComparison, ReplicaDifference, ReplicaMismatch, ReplicaVerification, ReplicationMode,

@@ -19,7 +19,6 @@ use quorate_catalog::{
 };
 use quorate_network::client::outbound::Connector;
 use quorate_network::client::s3::S3Client;
-use quorate_network::client::{Credentials, Endpoint};
 use quorate_registry::settings::{Acl, GroupGrants, Permission, ReplicationRule, Subscription};
 use quorate_registry::{BucketRecord, RegistryError, Target};
 
@@ -27,9 +26,11 @@ use super::entry_coverage::EntryCoverage;
 use super::exact::{
     EntryObstacle, ExactError, ExactPeer, SentEntry, probe_entries, send_change, send_entry,
 };
-use super::plain::{OpenUploads, PlainDelivery, PlainError, existing};
+use super::plain::{Experience, OpenUploads, PlainDelivery, PlainError, existing};
+use super::rejections::Rejections;
 use super::reports::ReplicationMode;
 use super::verification::Verifications;
+use crate::target_clients::s3_client;
 
 /// The time for which an endpoint without exact replication is not probed again.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
@@ -48,12 +49,13 @@ pub(super) struct Destination {
     pub(super) client: S3Client,
     pub(super) peer: ExactPeer,
     support: Mutex<Support>,
+    experience: Experience,
 }
 
 /// The component that replicates buckets to S3 targets, and reports on that replication.
 pub struct Replicator {
     pub(super) catalog: Catalog,
-    connector: Arc<dyn Connector>,
+    pub(super) connector: Arc<dyn Connector>,
     destinations: Mutex<BTreeMap<String, Arc<Destination>>>,
     uploads: OpenUploads,
     pub(super) verifications: Verifications,
@@ -106,24 +108,20 @@ impl Replicator {
         if !target.allows(bucket) {
             return Err(format!("the allow list of the target '{name}' excludes this bucket"));
         }
+        if target.connection().read_only {
+            return Err(format!(
+                "the target is read-only; run 'quorate target set {name} --no-read-only'"
+            ));
+        }
         if let Some(known) = self.destinations.lock().get(name).filter(|it| it.target == target) {
             return Ok(Arc::clone(known));
         }
-        let endpoint = target.url.expose().parse().ok().as_ref().and_then(Endpoint::of);
-        let (Some(remote), Some(endpoint)) = (&target.s3, endpoint) else {
-            return Err(format!("the target '{name}' is not an S3 endpoint"));
-        };
-        let credentials = Credentials {
-            access_key_id: remote.access_key_id.clone(),
-            secret_access_key: remote.secret_access_key.0.clone(),
-            region: remote.region.clone(),
-        };
-        let outbound = self.connector.outbound(target.ca_pem.as_deref());
-        let outbound = outbound.map_err(|error| error.to_string())?;
-        let clock = Arc::clone(&self.catalog.coordinator().context().clock);
-        let client = S3Client::new(outbound, clock, endpoint, &remote.bucket, credentials);
+        let client =
+            s3_client(&target, &self.connector, &self.catalog.coordinator().context().clock);
+        let (client, experience) =
+            (client.map_err(|error| error.to_string())?, Experience::default());
         let (peer, support) = (ExactPeer::over_s3(client.clone()), Mutex::new(Support::Unknown));
-        let destination = Arc::new(Destination { target, client, peer, support });
+        let destination = Arc::new(Destination { target, client, peer, support, experience });
         let mut destinations = self.destinations.lock();
         destinations.retain(|name, _| registry.target(name).is_some());
         destinations.insert(name.to_owned(), Arc::clone(&destination));
@@ -223,6 +221,21 @@ impl Delivery for Replicator {
     }
 
     async fn deliver(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
+        let result = self.send(request).boxed().await;
+        if let Err(DeliveryError::Permanent(reason)) = &result {
+            let rejections =
+                Rejections::of(self.catalog.registry(), request.bucket, request.subscription);
+            let recorded = rejections.record(request.key.as_str(), reason).await;
+            recorded.map_err(|error| {
+                DeliveryError::Retry(format!("cannot record that it is left out: {error}"))
+            })?;
+        }
+        result
+    }
+}
+
+impl Replicator {
+    async fn send(&self, request: DeliveryRequest<'_>) -> Result<(), DeliveryError> {
         if !self.is_admitted(request).await? {
             return Ok(());
         }
@@ -235,7 +248,8 @@ impl Delivery for Replicator {
             }
             ReplicationMode::Plain => {
                 let (client, uploads) = (&destination.client, &self.uploads);
-                PlainDelivery { catalog, client, uploads, request }.run().await?;
+                let experience = &destination.experience;
+                PlainDelivery { catalog, client, uploads, experience, request }.run().await?;
             }
         }
         Ok(())

@@ -32,13 +32,13 @@ pub struct ReplicationState {
     pub pending: u64,
     /// The age of the oldest pending change, in seconds.
     pub lag_seconds: u64,
-    /// The error of the latest delivery or connection attempt, or the reason that key-value entries
-    /// are left out; `null` if there is neither.
+    /// The error of the latest delivery or connection attempt, or the reason that changes or
+    /// key-value entries are left out; `null` if there is neither.
     pub last_error: Option<String>,
     /// The progress of the scan for existing objects; `null` if no scan is needed.
     pub backfill: Option<BackfillProgress>,
     /// Whether the backfill has finished and every acknowledged write has been delivered or has
-    /// failed permanently.
+    /// failed permanently. The target has every change only if `last_error` is also `null`.
     pub caught_up: bool,
 }
 

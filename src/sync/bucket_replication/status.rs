@@ -16,6 +16,7 @@ use quorate_registry::{BucketRecord, RegistryError};
 use super::backfill::BackfillProgress;
 use super::entry_coverage::EntryCoverage;
 use super::exact::EntryObstacle;
+use super::rejections::describe_rejections;
 use super::replicator::Replicator;
 use super::reports::{ReplicationMode, ReplicationReport, ReplicationState, ResyncRequest};
 
@@ -104,6 +105,11 @@ impl Replicator {
         let backlog = backlogs.backlogs.iter().find(is_own);
         let rules = subscription.replication_rules().iter().filter(|it| it.enabled).count() as u64;
         let left_out = describe_left_out(entries, mode).filter(|_| has_entries == Some(true));
+        let rejections = describe_rejections(self.catalog.registry(), bucket, subscription);
+        let omissions = rejections
+            .into_iter()
+            .chain(left_out.clone())
+            .reduce(|one, other| format!("{one}; {other}"));
         let oldest = backlog.and_then(|backlog| backlog.oldest);
         ReplicationState {
             bucket: bucket.name.to_string(),
@@ -120,7 +126,7 @@ impl Replicator {
             last_error: backlog
                 .and_then(|backlog| backlog.error.clone())
                 .or(probe_error)
-                .or(left_out),
+                .or(omissions),
             backfill,
         }
     }

@@ -19,6 +19,7 @@ use super::backfill::common_prefix;
 use super::exact::{self, CompareOptions, Comparison, DifferenceKind};
 use super::metrics::DIFFERENCES;
 use super::plain;
+use super::rejections::Rejections;
 use super::replicator::Replicator;
 use super::reports::{
     LISTED_DIFFERENCES_MAX, ReplicaComparison, ReplicaDifference, ReplicaMismatch,
@@ -112,7 +113,8 @@ impl Replicator {
         for subscription in &subscriptions {
             let (target, repair) = (subscription.target.clone(), request.repair);
             let mut result = ReplicaComparison { target, repair, ..ReplicaComparison::default() };
-            result.error = self.compare(&bucket, subscription, &mut result).boxed().await.err();
+            result.error =
+                self.compare_and_clear(&bucket, subscription, &mut result).boxed().await.err();
             DIFFERENCES.with_label_values(&[&result.target]).inc_by(result.differing);
             report.lock().targets.push(result);
         }
@@ -121,6 +123,26 @@ impl Replicator {
             |it: &ReplicaComparison| it.error.is_none() && it.differing == 0 && it.pending == 0;
         report.in_sync = report.targets.iter().all(is_equal);
         report.running = false;
+    }
+
+    /// Compares both sides, and forgets the target's rejections if nothing differs any longer.
+    async fn compare_and_clear(
+        &self,
+        bucket: &BucketRecord,
+        subscription: &Subscription,
+        result: &mut ReplicaComparison,
+    ) -> Result<(), String> {
+        let rejections = Rejections::of(self.catalog.registry(), bucket, subscription);
+        let id =
+            rejections.exist().then(|| self.catalog.coordinator().context().entropy.next_u64());
+        if let Some(id) = id {
+            rejections.start_verification(id).await.map_err(|error| error.to_string())?;
+        }
+        self.compare(bucket, subscription, result).boxed().await?;
+        match id.filter(|_| result.differing == 0 && result.pending == 0) {
+            Some(id) => rejections.clear(id).await.map_err(|error| error.to_string()),
+            None => Ok(()),
+        }
     }
 
     async fn compare(

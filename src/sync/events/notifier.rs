@@ -21,19 +21,18 @@ use serde_json::json;
 use quorate_base::env::{Entropy, NextStep, Step, Tasks, Worker, deadline_in, metrics, timeout_at};
 use quorate_catalog::{BacklogLimit, Catalog, Delivery, DeliveryError, DeliveryRequest};
 use quorate_network::client::outbound::Connector;
-use quorate_network::client::s3::{S3Client, S3Request};
-use quorate_network::client::{Credentials, Endpoint};
+use quorate_network::client::s3::S3Request;
 use quorate_network::signature::dates;
 use quorate_registry::settings::SubscriptionRules;
 use quorate_registry::{
-    BucketRecord, DEFAULT_BACKLOG_LIMIT, OverflowPolicy, PayloadFormat, Registry, RemoteBucket,
-    Target,
+    BucketRecord, DEFAULT_BACKLOG_LIMIT, OverflowPolicy, PayloadFormat, Registry, Target,
 };
 
 use super::access::AccessQueues;
 use super::connections::{Connections, SEND_TIMEOUT};
 use super::publisher::{BrokerConnector, EventMessage};
 use super::record::EventRecord;
+use crate::target_clients::s3_client;
 
 /// The interval at which stale connections are closed and the limits are published.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(10);
@@ -117,8 +116,8 @@ impl Notifier {
     /// # Errors
     /// Returns the cause of the failure, which only operators may see.
     pub async fn test(&self, target: &Arc<Target>) -> Result<(), String> {
-        if let Some(remote) = &target.s3 {
-            return self.list_remote(target, remote).await;
+        if target.s3.is_some() {
+            return self.list_remote(target).await;
         }
         let connections = &self.state.connections;
         let (time, id) = (connections.clock.wall(), hex::encode(self.state.entropy.next_id()));
@@ -138,18 +137,9 @@ impl Notifier {
         connections.send_once(target, &message).await
     }
 
-    async fn list_remote(&self, target: &Target, remote: &RemoteBucket) -> Result<(), String> {
+    async fn list_remote(&self, target: &Target) -> Result<(), String> {
         let Connections { clock, http, .. } = &self.state.connections;
-        let endpoint = target.url.expose().parse().ok().as_ref().and_then(Endpoint::of);
-        let endpoint = endpoint.ok_or("the URL is not an S3 endpoint")?;
-        let outbound = http.outbound(target.ca_pem.as_deref()).map_err(|it| it.to_string())?;
-        let credentials = Credentials {
-            access_key_id: remote.access_key_id.clone(),
-            secret_access_key: remote.secret_access_key.0.clone(),
-            region: remote.region.clone(),
-        };
-        let client =
-            S3Client::new(outbound, Arc::clone(clock), endpoint, &remote.bucket, credentials);
+        let client = s3_client(target, http, clock).map_err(|error| error.to_string())?;
         let request = S3Request::bucket(Method::GET).query("list-type", "2").query("max-keys", "1");
         let listing = Box::pin(client.document(request, "ListBucketResult"));
         match timeout_at(&**clock, deadline_in(&**clock, SEND_TIMEOUT), listing).await {

@@ -16,6 +16,7 @@ use quorate_network::client::outbound::{Connector, Outbound, full_body, read_bod
 use quorate_registry::Target;
 
 use super::publisher::{EventMessage, PublishError, Publisher};
+use crate::target_clients::http_client;
 
 /// The header that carries the ID of the event.
 const EVENT_ID_HEADER: &str = "x-quorate-event-id";
@@ -38,7 +39,7 @@ impl Webhook {
         connector: &dyn Connector,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, PublishError> {
-        let outbound = connector.outbound(target.ca_pem.as_deref());
+        let outbound = http_client(target, connector);
         let outbound = outbound.map_err(|error| PublishError::Rejected(error.to_string()))?;
         let mut authorization = authorization(target).and_then(|it| HeaderValue::try_from(it).ok());
         authorization.iter_mut().for_each(|value| value.set_sensitive(true));

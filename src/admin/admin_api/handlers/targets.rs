@@ -12,7 +12,9 @@ use crate::admin_api::dispatch::{Call, Routes};
 use crate::admin_api::endpoints;
 use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
 use crate::admin_api::identity::DeleteQuery;
-use crate::admin_api::targets::{TargetControl, TargetInfo, TargetRequest, TargetTest};
+use crate::admin_api::targets::{
+    TargetChange, TargetControl, TargetReport, TargetRequest, TargetTest,
+};
 
 /// The region for which requests to an S3 target are signed by default.
 const DEFAULT_REGION: &str = "us-east-1";
@@ -30,7 +32,7 @@ impl TargetRequest {
             return invalid("a target cannot be renamed, because bucket configurations name it");
         }
         if let Some(url) = self.parsed_url()? {
-            target.url = url;
+            target.set_url(url);
         }
         if let (None, Some(bucket)) = (&target.s3, &self.bucket) {
             let (bucket, region) = (bucket.clone(), DEFAULT_REGION.to_owned());
@@ -73,6 +75,70 @@ impl TargetRequest {
     }
 }
 
+/// Applies a field of a request to an optional setting, which an empty string removes.
+fn assign<T>(
+    setting: &mut Option<T>,
+    field: Option<&str>,
+    parse: impl FnOnce(&str) -> Result<T, TargetError>,
+) -> Result<(), TargetError> {
+    if let Some(text) = field {
+        *setting = Some(text).filter(|text| !text.is_empty()).map(parse).transpose()?;
+    }
+    Ok(())
+}
+
+impl TargetChange {
+    /// Applies the fields that are set. The registry validates the result.
+    fn apply(&self, target: &mut Target) -> Result<(), TargetError> {
+        self.remove_replaced_credentials(target);
+        self.target.apply(target)?;
+        let url = |text: &str, name: &str| {
+            let problem = format!("the {name} is not a valid HTTP URL");
+            text.parse::<TargetUrl>().map_err(|_| TargetError::Invalid(problem))
+        };
+        let settings = target.connection_mut();
+        assign(&mut settings.proxy, self.proxy.as_deref(), |it| url(it, "proxy"))?;
+        assign(&mut settings.sts_url, self.sts_url.as_deref(), |it| url(it, "STS URL"))?;
+        assign(&mut settings.session_token, self.session_token.as_deref(), |it| {
+            Ok(Secret(it.to_owned()))
+        })?;
+        for (setting, field) in [
+            (&mut settings.credentials_file, &self.credentials_file),
+            (&mut settings.profile, &self.profile),
+            (&mut settings.web_identity_token_file, &self.web_identity_token_file),
+            (&mut settings.role_arn, &self.role_arn),
+        ] {
+            assign(setting, field.as_deref(), |it| Ok(it.to_owned()))?;
+        }
+        settings.read_only = self.read_only.unwrap_or(settings.read_only);
+        Ok(())
+    }
+
+    /// Removes the settings of the other sources of credentials, if the request names a source.
+    fn remove_replaced_credentials(&self, target: &mut Target) {
+        let sources =
+            [&self.target.secret_access_key, &self.credentials_file, &self.web_identity_token_file];
+        let [has_key, has_file, has_token] =
+            sources.map(|field| field.as_ref().is_some_and(|text| !text.is_empty()));
+        if !(has_key || has_file || has_token) {
+            return;
+        }
+        if let Some(remote) = target.s3.as_mut().filter(|_| !has_key) {
+            remote.access_key_id.clear();
+            remote.secret_access_key.0.clear();
+        }
+        let settings = target.connection_mut();
+        settings.session_token = None;
+        if !has_file {
+            (settings.credentials_file, settings.profile) = (None, None);
+        }
+        if !has_token {
+            (settings.web_identity_token_file, settings.role_arn, settings.sts_url) =
+                (None, None, None);
+        }
+    }
+}
+
 pub(super) fn routes() -> Routes {
     Routes::new()
         .serve(endpoints::LIST_TARGETS, list)
@@ -91,11 +157,11 @@ fn operations(control: &dyn ClusterControl) -> Result<&dyn TargetControl, AdminE
 /// Returns the request, with each account in its allow list replaced by the account's number.
 fn parse(
     control: &dyn ClusterControl,
-    input: ApiResult<TargetRequest>,
-) -> Result<TargetRequest, AdminError> {
+    input: ApiResult<TargetChange>,
+) -> Result<TargetChange, AdminError> {
     let mut request = input?;
     let (registry, _) = control.identity_registry()?;
-    for entry in request.allow.iter_mut().flatten() {
+    for entry in request.target.allow.iter_mut().flatten() {
         if let Some(account) = entry.strip_prefix(ALLOW_ACCOUNT_PREFIX) {
             let number = AccountNumber::of(&find_account(&registry, account)?.0);
             *entry = format!("{ALLOW_ACCOUNT_PREFIX}{number}");
@@ -110,20 +176,24 @@ fn find(control: &dyn ClusterControl, name: &str) -> Result<Arc<Target>, AdminEr
     registry.target(name).ok_or_else(missing)
 }
 
-async fn describe(control: &dyn ClusterControl, target: Arc<Target>) -> ApiResult<TargetInfo> {
-    let report = operations(control)?.describe_targets(&[target]).await?.pop();
+async fn describe(control: &dyn ClusterControl, target: Arc<Target>) -> ApiResult<TargetReport> {
+    let report = operations(control)?.describe_targets(std::slice::from_ref(&target)).await?.pop();
+    let report = report.map(|info| TargetReport::new(info, &target));
     report.ok_or_else(|| AdminError::new(ErrorKind::Internal, "the report is empty"))
 }
 
-async fn list(Call { control, .. }: Call) -> ApiResult<Vec<TargetInfo>> {
+async fn list(Call { control, .. }: Call) -> ApiResult<Vec<TargetReport>> {
     let targets = control.identity_registry()?.0.targets();
-    operations(&*control)?.describe_targets(&targets).await
+    let described = operations(&*control)?.describe_targets(&targets).await?;
+    Ok(described.into_iter().zip(&targets).map(|(info, it)| TargetReport::new(info, it)).collect())
 }
 
-async fn add(Call { control, input, .. }: Call<0, TargetRequest>) -> ApiResult<TargetInfo> {
+async fn add(Call { control, input, .. }: Call<0, TargetChange>) -> ApiResult<TargetReport> {
     let (operations, request) = (operations(&*control)?, parse(&*control, input)?);
     let failed = |error| operations.target_error(error);
-    let (Some(name), Some(url)) = (&request.name, request.parsed_url().map_err(failed)?) else {
+    let (Some(name), Some(url)) =
+        (&request.target.name, request.target.parsed_url().map_err(failed)?)
+    else {
         return Err(AdminError::new(ErrorKind::Invalid, "a new target needs a name and a URL"));
     };
     let mut target = Target::new(name, url);
@@ -133,13 +203,13 @@ async fn add(Call { control, input, .. }: Call<0, TargetRequest>) -> ApiResult<T
     describe(&*control, Arc::new(target)).await
 }
 
-async fn show(Call { control, path: [name], .. }: Call<1>) -> ApiResult<TargetInfo> {
+async fn show(Call { control, path: [name], .. }: Call<1>) -> ApiResult<TargetReport> {
     describe(&*control, find(&*control, &name)?).await
 }
 
 async fn change(
-    Call { control, path: [name], input }: Call<1, TargetRequest>,
-) -> ApiResult<TargetInfo> {
+    Call { control, path: [name], input }: Call<1, TargetChange>,
+) -> ApiResult<TargetReport> {
     let (operations, request) = (operations(&*control)?, parse(&*control, input)?);
     let (registry, _) = control.identity_registry()?;
     let changed = Box::pin(registry.update_target(&name, |target| request.apply(target))).await;

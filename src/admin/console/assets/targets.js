@@ -5,6 +5,7 @@ import { sh } from './commands.js';
 import { ask, tell } from './dialog.js';
 import { fill, h, update } from './dom.js';
 import { NONE, counted, moment, span } from './format.js';
+import { isIncomplete } from './replication.js';
 import { to } from './routes.js';
 import { actions, badge, button, card, empty, facts, heading, note, pasteable, table, toast } from './widgets.js';
 
@@ -13,7 +14,8 @@ import { actions, badge, button, card, empty, facts, heading, note, pasteable, t
  * @typedef {{ name: string, arn: string, kind: string, url: string, bucket: ?string, region: ?string, access_key_id: ?string,
  *   has_auth_token: boolean, has_ca: boolean, allow: string[], format: string, backlog_limit: number, overflow: string,
  *   created_unix_ms: number, used_by: Use[], pending: number, lag_seconds: number, last_error: ?string,
- *   unresponsive_nodes: string[] }} Target
+ *   unresponsive_nodes: string[], proxy: ?string, has_session_token: boolean, credentials_file: ?string, profile: ?string,
+ *   web_identity_token_file: ?string, role_arn: ?string, sts_url: ?string, read_only: boolean }} Target
  * @typedef {Record<string, string>} Values
  */
 
@@ -23,7 +25,10 @@ const REFRESH_MILLISECONDS = 2000;
  * The text that a displayed command has in place of a value that may be secret or long.
  * @type {Values}
  */
-const STAND_INS = { secret_access_key: 'env:SECRET_ACCESS_KEY', auth_token: 'env:AUTH_TOKEN', ca_pem: 'ca.pem' };
+const STAND_INS = { secret_access_key: 'env:SECRET_ACCESS_KEY', auth_token: 'env:AUTH_TOKEN', session_token: 'env:SESSION_TOKEN', ca_pem: 'ca.pem' };
+
+/** The settings that a form shows with their current values, and that an emptied field removes. */
+const REMOVABLE = ['access_key_id', 'credentials_file', 'profile', 'web_identity_token_file', 'role_arn', 'sts_url', 'proxy', 'read_only'];
 
 /** @type {(target: Target) => string} */
 const path = ({ name }) => `targets/${encodeURIComponent(name)}`;
@@ -31,17 +36,27 @@ const path = ({ name }) => `targets/${encodeURIComponent(name)}`;
 /** @type {(url: string) => string} */
 const shownUrl = (url) => (/@|^https?:.*\?/.test(url) ? 'env:TARGET_URL' : url);
 
-/** @type {(values: Values) => string[]} */
-const flags = (values) => Object.entries(values).filter(([name, value]) => value && name !== 'name' && name !== 'url')
-  .flatMap(([name, value]) => [name === 'ca_pem' ? '--ca-file' : `--${name.replaceAll('_', '-')}`, STAND_INS[name] ?? value.replaceAll(' ', '')]);
-
 /**
- * Returns the request for the values of a form. An empty field keeps its default or its current value.
- * @param {Values} values
+ * Returns the values of a form that a request must carry. Any other empty field keeps its default or its current value.
+ * @type {(values: Values, now?: Record<string, any>) => [string, string][]}
  */
-function requestOf({ allow, backlog_limit: limit, ...texts }) {
+const changes = (values, now) => Object.entries(values).filter(([name, value]) => (REMOVABLE.includes(name) ? (value || '') !== (now?.[name] || '') : value));
+
+/** @type {(change: [string, string]) => string[]} */
+function flag([name, value]) {
+  if (name === 'name' || name === 'url') return [];
+  if (name === 'read_only') return [value ? '--read-only' : '--no-read-only'];
+  if (name === 'proxy') return value ? ['--proxy', value.includes('@') ? 'env:PROXY_URL' : value] : ['--no-proxy'];
+  return [name === 'ca_pem' ? '--ca-file' : `--${name.replaceAll('_', '-')}`, STAND_INS[name] ?? (name === 'allow' ? value.replaceAll(' ', '') : value)];
+}
+
+/** @type {(values: Values, now?: Target) => string[]} */
+const flags = (values, now) => changes(values, now).flatMap(flag);
+
+/** @type {(values: Values, now?: Target) => object} */
+function requestOf({ allow, backlog_limit: limit, ...texts }, now) {
   const entries = allow.split(',').map((it) => it.trim()).filter(Boolean);
-  return { ...Object.fromEntries(Object.entries(texts).filter(([, value]) => value)), allow: entries, backlog_limit: limit ? Number(limit) : undefined };
+  return { ...Object.fromEntries(changes(texts, now)), allow: entries, backlog_limit: limit ? Number(limit) : undefined };
 }
 
 /** @type {(isS3: boolean, now?: Target) => object[]} */
@@ -51,8 +66,14 @@ function fields(isS3, now) {
     : 'https://HOST/PATH, kafka://HOST:9092/TOPIC, nats://HOST:4222/SUBJECT or amqp://USER:PASSWORD@HOST:5672/VHOST?queue=QUEUE';
   const own = isS3 ? [
     { label: 'Bucket', name: 'bucket', required: true, value: now?.bucket }, { label: 'Region', name: 'region', value: now?.region, placeholder: 'us-east-1' },
-    { label: 'Access key ID', name: 'access_key_id', required: true, value: now?.access_key_id },
-    { label: 'Secret access key', name: 'secret_access_key', type: 'password', required, placeholder },
+    { label: 'Access key ID', name: 'access_key_id', value: now?.access_key_id, help: 'Give an access key, a credentials file or a web identity.' },
+    { label: 'Secret access key', name: 'secret_access_key', type: 'password', placeholder },
+    { label: 'Session token', name: 'session_token', type: 'password', placeholder: placeholder ?? 'optional' },
+    { label: 'Credentials file', name: 'credentials_file', value: now?.credentials_file, placeholder: 'a path on every node' },
+    { label: 'Profile', name: 'profile', value: now?.profile, placeholder: 'default' },
+    { label: 'Web identity token file', name: 'web_identity_token_file', value: now?.web_identity_token_file, placeholder: 'a path on every node' },
+    { label: 'Role ARN', name: 'role_arn', value: now?.role_arn }, { label: 'STS URL', name: 'sts_url', value: now?.sts_url },
+    { label: 'Read-only, for imports', name: 'read_only', type: 'checkbox', value: now?.read_only },
   ] : [
     { label: 'Token', name: 'auth_token', type: 'password', placeholder: placeholder ?? 'optional; for webhooks and NATS' },
     { label: 'Event format', name: 'format', value: now?.format, options: [{ value: 'minio', label: 'MinIO' }, { value: 'aws', label: 'Amazon S3' }] },
@@ -60,6 +81,7 @@ function fields(isS3, now) {
     { label: 'At the limit', name: 'overflow', value: now?.overflow, options: [{ value: 'block', label: 'reject writes' }, { value: 'drop', label: 'drop events' }] },
   ];
   return [{ label: 'URL', name: 'url', required, placeholder: now?.url, help }, ...own,
+    { label: 'HTTP proxy', name: 'proxy', value: now?.proxy, placeholder: 'none', help: 'http://[USER:PASSWORD@]HOST:PORT. When you change it, enter the password again.' },
     { label: 'Allowed buckets', name: 'allow', value: now?.allow.join(', '), placeholder: 'every bucket', help: 'Names, patterns such as logs-*, or account:ACCOUNT, separated by commas.' },
     { label: 'CA certificates (PEM)', name: 'ca_pem', type: 'textarea', rows: 2, placeholder: placeholder ?? "the system's root certificates" }];
 }
@@ -78,8 +100,8 @@ async function add(isS3) {
 /** @param {Target} target */
 const edit = (target) => ask({
   title: `Edit ${target.name}`, action: 'Save', text: 'Pending changes are kept, and are sent with the new settings.', fields: fields(target.kind === 's3', target),
-  line: (/** @type {Values} */ values) => sh`quorate target set ${target.name} ${values.url ? ['--url', shownUrl(values.url)] : []} ${flags({ ...values, allow: values.allow || '*' })}`,
-  run: (/** @type {Values} */ values) => admin('PATCH', path(target), requestOf(values)),
+  line: (/** @type {Values} */ values) => sh`quorate target set ${target.name} ${values.url ? ['--url', shownUrl(values.url)] : []} ${flags({ ...values, allow: values.allow || '*' }, target)}`,
+  run: (/** @type {Values} */ values) => admin('PATCH', path(target), requestOf(values, target)),
 });
 
 /** @param {Target} target */
@@ -110,6 +132,8 @@ function remove(target) {
 /** @param {Target} it */
 const details = (it) => tell(it.name, pasteable(it.arn), facts({
   URL: it.url, Bucket: it.bucket, Region: it.region, 'Access key ID': it.access_key_id, Token: it.has_auth_token && 'set', 'CA certificates': it.has_ca && 'custom',
+  'Session token': it.has_session_token && 'set', 'Credentials file': it.credentials_file, Profile: it.profile, 'Web identity token file': it.web_identity_token_file,
+  'Role ARN': it.role_arn, 'STS URL': it.sts_url, Access: it.read_only && 'read-only', 'HTTP proxy': it.proxy,
   'Allowed buckets': it.allow.join(', ') || 'every bucket', 'Event format': it.kind !== 's3' && it.format,
   'Backlog limit': it.kind !== 's3' && `${it.backlog_limit}, then ${it.overflow}`, Created: moment(it.created_unix_ms),
 }), usesTable(it.used_by));
@@ -117,6 +141,7 @@ const details = (it) => tell(it.name, pasteable(it.arn), facts({
 /** @param {Target} target */
 function state({ kind, pending, backlog_limit: limit, last_error: error, used_by: uses }) {
   if (kind !== 's3' && pending >= limit) return badge('backlog full', 'bad');
+  if (isIncomplete(error)) return badge('incomplete', 'warn');
   if (error) return badge('failing', 'bad');
   if (!uses.length) return badge('unused');
   return pending ? badge('delivering', 'info') : badge('caught up', 'good');
@@ -135,7 +160,7 @@ function targetsCard(targets, offer) {
   ];
   const silent = targets[0].unresponsive_nodes;
   return card(null, { line: 'quorate target list' }, table('Targets', columns, targets),
-    targets.map((it) => it.last_error && h('div.notice.bad', null, h('p', null, `${it.name} failed and will be retried: ${it.last_error}`))),
+    targets.map((it) => it.last_error && h('div.notice.bad', null, h('p', null, `${it.name}${isIncomplete(it.last_error) ? '' : ' failed and will be retried'}: ${it.last_error}`))),
     silent.length > 0 && note(`The backlogs omit the nodes that did not respond: ${silent.join(', ')}.`));
 }
 

@@ -4,19 +4,36 @@
 //! Locks are sent only if the destination bucket has Object Lock. A retention period at the
 //! destination is extended but never shortened.
 
+use futures_util::FutureExt as _;
 use http::{HeaderMap, Method};
 
 use quorate_catalog::{LegalHold, ObjectRecord};
-use quorate_network::client::s3::{RemoteHead, S3Request};
+use quorate_network::client::s3::{RemoteError, RemoteHead, S3Request};
 use quorate_network::signature::dates;
 use quorate_registry::{Retention, RetentionMode};
 
-use super::headers::set;
+use super::headers::{has_merged_spaces, set};
 use super::{PlainDelivery, PlainError};
 
 const MODE: &str = "x-amz-object-lock-mode";
 const UNTIL: &str = "x-amz-object-lock-retain-until-date";
 const HOLD: &str = "x-amz-object-lock-legal-hold";
+
+/// The reasons for which a replica is incomplete.
+pub(super) const TAGS_LEFT_OUT: &str = "the destination does not support tags";
+pub(super) const SPACES_MERGED: &str = "the destination rejects repeated spaces in a header";
+
+/// Returns whether the error of GetObjectTagging shows that the endpoint has no tags.
+pub(crate) fn lacks_tagging(error: &RemoteError) -> bool {
+    matches!(error.status(), Some(405 | 501)) || error.code() == "NotImplemented"
+}
+
+/// Returns whether `stored` has exactly the tags of `record`.
+pub(super) fn has_tags_of(stored: &[(String, String)], record: &ObjectRecord) -> bool {
+    let tags = &record.settings.tags;
+    stored.len() == tags.iter().count()
+        && stored.iter().all(|(name, value)| tags.get(name) == Some(value.as_str()))
+}
 
 const fn mode_name(mode: RetentionMode) -> &'static str {
     match mode {
@@ -52,21 +69,50 @@ impl PlainDelivery<'_> {
         head: &RemoteHead,
         version: Option<&str>,
     ) -> Result<(), PlainError> {
+        // A destination without tags must still receive the locks, and the reverse.
+        let tagged = self.send_tags(record, head, version).boxed().await;
+        if tagged.as_ref().is_err_and(|error| !error.is_permanent()) {
+            return tagged;
+        }
+        self.send_locks(record, head, version).boxed().await?;
+        if has_merged_spaces(head, record) {
+            return Err(PlainError::Incomplete(SPACES_MERGED));
+        }
+        tagged
+    }
+
+    async fn send_tags(
+        &self,
+        record: &ObjectRecord,
+        head: &RemoteHead,
+        version: Option<&str>,
+    ) -> Result<(), PlainError> {
         let (key, kind) = (record.key.as_str(), self.request.change.summary.kind);
         let tags: Vec<(String, String)> =
             record.settings.tags.iter().map(|(name, value)| (name.into(), value.into())).collect();
-        let has_tags = !tags.is_empty() || head.header("x-amz-tagging-count").is_some();
-        if has_tags || kind.is_metadata_change() {
-            // Writing unchanged tags would make a destination that replicates back send them again.
-            let stored = match self.client.get_tags(key, version).await {
-                Err(error) if error.status() == Some(501) && tags.is_empty() => Vec::new(),
-                stored => stored?,
-            };
-            if stored.len() != tags.len() || !tags.iter().all(|tag| stored.contains(tag)) {
-                self.client.put_tags(key, version, &tags).await?;
-            }
+        if tags.is_empty()
+            && head.header("x-amz-tagging-count").is_none()
+            && !kind.is_metadata_change()
+        {
+            return Ok(());
         }
-        let changes = self.lock_changes(record, head);
+        match self.client.get_tags(key, version).await {
+            // Writing unchanged tags would make a destination that replicates back send them again.
+            Ok(stored) if has_tags_of(&stored, record) => Ok(()),
+            Ok(_) => Ok(self.client.put_tags(key, version, &tags).await?),
+            Err(error) if !lacks_tagging(&error) => Err(error.into()),
+            Err(_) if tags.is_empty() => Ok(()),
+            Err(_) => Err(PlainError::Incomplete(TAGS_LEFT_OUT)),
+        }
+    }
+
+    async fn send_locks(
+        &self,
+        record: &ObjectRecord,
+        head: &RemoteHead,
+        version: Option<&str>,
+    ) -> Result<(), PlainError> {
+        let (key, changes) = (record.key.as_str(), self.lock_changes(record, head));
         if changes.is_empty() || !self.supports_locks().await? {
             return Ok(());
         }

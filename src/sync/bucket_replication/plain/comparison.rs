@@ -3,7 +3,8 @@
 //! The comparison merges both listings and holds one page of each. A key whose size or ETag differs
 //! is only a suspect: it is read again on both sides, so that neither a concurrent write nor a
 //! destination that computes other ETags causes a false report. The same holds for a key that the
-//! destination lists out of byte order or not at all.
+//! destination lists out of byte order or not at all. Listings do not show tags, so every
+//! tagged object is a suspect too.
 
 use std::cmp::Ordering;
 use std::collections::VecDeque;
@@ -15,13 +16,15 @@ use quorate_base::env::mutation::has_bug;
 
 use crate::bucket_replication::ListingCursor;
 use crate::bucket_replication::backfill::common_prefix;
+use crate::bucket_replication::rejections::Rejections;
 use crate::bucket_replication::reports::{ReplicaComparison, ReplicaDifference, ReplicaMismatch};
 use quorate_base::types::Key;
-use quorate_catalog::{Catalog, ListEntry, ListObjects, ObjectRecord};
+use quorate_catalog::{Catalog, ListEntry, ListObjects, ObjectRecord, ReplicationStatus};
 use quorate_network::client::s3::{ListQuery, RemoteError, RemoteObject, S3Client};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ReplicationRule, Subscription, Tags};
 
+use super::attributes::{has_tags_of, lacks_tagging};
 use super::headers::{digest, is_replica_of};
 use super::{PlainError, Remote, existing};
 
@@ -87,6 +90,7 @@ pub(in crate::bucket_replication) async fn compare(
     let comparer = Comparer { catalog, client, bucket, subscription };
     let (mut local, mut remote) = (LocalListing::default(), RemoteListing::default());
     let mut suspects = Vec::new();
+    let has_rejections = Rejections::of(catalog.registry(), bucket, subscription).exist();
     loop {
         comparer.fill_local(&mut local).await?;
         comparer.fill_remote(&mut remote).await?;
@@ -103,7 +107,10 @@ pub(in crate::bucket_replication) async fn compare(
             (Some(ours), theirs) if comparer.rule(&ours.key, &ours.settings.tags).is_some() => {
                 result.source_objects += 1;
                 result.destination_objects += u64::from(theirs.is_some());
-                if theirs.is_none_or(|it| it.size != ours.size || it.etag != ours.etag) {
+                if theirs.is_none_or(|it| it.size != ours.size || it.etag != ours.etag)
+                    || !ours.settings.tags.is_empty()
+                    || (has_rejections && comparer.has_failed(&ours.key).await?)
+                {
                     suspects.push(ours.key);
                 }
             }
@@ -200,7 +207,12 @@ impl Comparer<'_> {
         let remote = Remote::read(self.client, key.as_str()).await?;
         let kind = match (&ours, remote.head()) {
             (None, None) => return Ok(Finding::Equal),
-            (Some(ours), Some(theirs)) if is_replica_of(theirs, ours) => return Ok(Finding::Equal),
+            (Some(ours), Some(theirs)) if is_replica_of(theirs, ours) => {
+                if self.has_same_tags(ours).boxed().await? && !self.has_failed(key).await? {
+                    return Ok(Finding::Equal);
+                }
+                ReplicaMismatch::Different
+            }
             (Some(_), Some(_)) => ReplicaMismatch::Different,
             (Some(_), None) => ReplicaMismatch::Missing,
             (None, Some(_)) => match self.rule(key, &Tags::default()) {
@@ -208,9 +220,30 @@ impl Comparer<'_> {
                 _ => return Ok(Finding::Retained),
             },
         };
+        let state = |record: ObjectRecord| (digest(&record), record.settings.tags);
         let has_changed =
-            self.current(key).await?.as_ref().map(digest) != ours.as_ref().map(digest);
+            self.current(key).await?.map(state) != ours.map(state) || self.is_pending(key).await?;
         Ok(if has_changed { Finding::Pending } else { Finding::Differs(kind) })
+    }
+
+    async fn has_same_tags(&self, record: &ObjectRecord) -> Result<bool, PlainError> {
+        if record.settings.tags.is_empty() {
+            return Ok(true);
+        }
+        match self.client.get_tags(record.key.as_str(), None).await {
+            Err(error) if lacks_tagging(&error) || error.is_missing_object() => Ok(false),
+            // Credentials that may write tags need not be allowed to read them.
+            Err(error) if error.status() == Some(403) => Ok(true),
+            stored => Ok(has_tags_of(&stored?, record)),
+        }
+    }
+
+    /// Returns whether the latest delivery of the current object failed permanently.
+    async fn has_failed(&self, key: &Key) -> Result<bool, PlainError> {
+        let found =
+            existing(self.catalog.head_with_delivery(self.bucket, key, None).boxed().await)?;
+        let status = found.and_then(|(record, _, it)| it.status_for(self.subscription, &record));
+        Ok(status == Some(ReplicationStatus::Failed))
     }
 
     async fn is_pending(&self, key: &Key) -> Result<bool, PlainError> {

@@ -94,6 +94,33 @@ pub(super) fn is_replica_of(head: &RemoteHead, record: &ObjectRecord) -> bool {
         }
 }
 
+/// Returns `value` with single spaces between its words, if that changes it.
+fn with_single_spaces(value: &HeaderValue) -> Option<HeaderValue> {
+    let words: Vec<&[u8]> =
+        value.as_bytes().split(u8::is_ascii_whitespace).filter(|it| !it.is_empty()).collect();
+    let merged = words.join(&b' ');
+    HeaderValue::from_bytes(&merged).ok().filter(|_| merged != value.as_bytes().trim_ascii())
+}
+
+/// Merges the repeated spaces in `headers`, and returns whether there were any.
+pub(super) fn merge_spaces(headers: &mut HeaderMap) -> bool {
+    let mut has_changed = false;
+    for value in headers.values_mut() {
+        if let Some(merged) = with_single_spaces(value) {
+            *value = merged;
+            has_changed = true;
+        }
+    }
+    has_changed
+}
+
+/// Returns whether the replica `head` has a header of `record` only with merged spaces.
+pub(super) fn has_merged_spaces(head: &RemoteHead, record: &ObjectRecord) -> bool {
+    stored(record).iter().any(|(name, value)| {
+        with_single_spaces(value).is_some_and(|it| head.headers.get(name) == Some(&it))
+    })
+}
+
 /// Sets a header, unless `value` is not valid in HTTP.
 pub(super) fn set(headers: &mut HeaderMap, name: &'static str, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {

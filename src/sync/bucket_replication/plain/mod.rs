@@ -18,7 +18,10 @@
 
 mod attributes;
 mod comparison;
+mod creation;
+mod experience;
 mod headers;
+mod keys;
 mod upload;
 
 #[cfg(test)]
@@ -29,16 +32,15 @@ use http::HeaderMap;
 
 use quorate_base::env::mutation::has_bug;
 use quorate_catalog::{
-    Catalog, CatalogError, DeliveryError, DeliveryRequest, MasterKeyRef, ObjectReader,
-    ObjectRecord, VersionId,
+    Catalog, CatalogError, DeliveryError, DeliveryRequest, ObjectReader, VersionId,
 };
-use quorate_network::client::TransportError;
 use quorate_network::client::s3::{RemoteError, RemoteHead, S3Client};
 use quorate_registry::settings::{EventKind, ReplicationRule, Tags};
 
-use super::replicator::{UNREADABLE, is_readable_by_owner};
-
+pub(crate) use attributes::lacks_tagging;
 pub(super) use comparison::compare;
+pub(super) use experience::Experience;
+pub(crate) use keys::is_irregular_key;
 pub(super) use upload::OpenUploads;
 
 use headers::Origin;
@@ -59,6 +61,12 @@ pub(super) enum PlainError {
     /// The object cannot be replicated to this destination.
     #[error("{0}")]
     Unreplicable(&'static str),
+    /// The destination has the data, but cannot store everything else.
+    #[error("the data was stored, but {0}")]
+    Incomplete(&'static str),
+    /// The destination rejected the upload too recently for another attempt.
+    #[error("{0}")]
+    Paused(String),
     /// One side changed during the delivery.
     #[error("the object kept changing while it was being sent")]
     Changed,
@@ -74,8 +82,8 @@ impl PlainError {
     fn is_permanent(&self) -> bool {
         match self {
             Self::Remote(error) => !error.is_retryable(),
-            Self::Unreplicable(_) => true,
-            Self::Source(_) | Self::Changed | Self::LaterTerm => false,
+            Self::Unreplicable(_) | Self::Incomplete(_) => true,
+            Self::Source(_) | Self::Changed | Self::LaterTerm | Self::Paused(_) => false,
         }
     }
 }
@@ -150,12 +158,20 @@ pub(super) struct PlainDelivery<'a> {
     pub(super) catalog: &'a Catalog,
     pub(super) client: &'a S3Client,
     pub(super) uploads: &'a OpenUploads,
+    pub(super) experience: &'a Experience,
     pub(super) request: DeliveryRequest<'a>,
 }
 
 impl PlainDelivery<'_> {
     /// Applies the change at the destination.
     pub(super) async fn run(&self) -> Result<(), PlainError> {
+        match is_irregular_key(self.request.key.as_str()) {
+            true => self.run_irregular().boxed().await,
+            false => self.run_rounds().await,
+        }
+    }
+
+    async fn run_rounds(&self) -> Result<(), PlainError> {
         let mut result = Err(PlainError::Changed);
         for _ in 0..ROUNDS_MAX {
             result = self.round().boxed().await;
@@ -164,6 +180,7 @@ impl PlainDelivery<'_> {
             }
         }
         if result.as_ref().err().is_none_or(PlainError::is_permanent) {
+            self.experience.forget(self.request.key);
             self.abort_open_upload().boxed().await;
         }
         result
@@ -218,13 +235,17 @@ impl PlainDelivery<'_> {
         let key = self.request.key.as_str();
         let identity = |reader: &ObjectReader| headers::digest(&reader.head);
         let sent = current.as_ref().map(identity);
+        let mut outcome = Ok(());
         match current {
             Some(reader) => {
                 let Some(rule) = self.rule(&reader.head.settings.tags) else { return Ok(()) };
                 let remote = self.read_remote().await?;
                 match remote.head().filter(|head| headers::is_replica_of(head, &reader.head)) {
                     Some(head) => return self.send_attributes(&reader.head, head, None).await,
-                    None => self.send_object(reader, rule, &remote).boxed().await?,
+                    None => outcome = self.send_object(reader, rule, &remote).boxed().await,
+                }
+                if !matches!(outcome, Ok(()) | Err(PlainError::Incomplete(_))) {
+                    return outcome;
                 }
             }
             None if self.may_have_expired() => return Ok(()),
@@ -241,10 +262,10 @@ impl PlainDelivery<'_> {
         let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
         let now = existing(self.catalog.head_object(bucket, key, None).boxed().await)?;
         if now.map(|(record, _)| headers::digest(&record)) == sent {
-            return Ok(());
+            return outcome;
         }
         let later = self.catalog.has_later_change(bucket, key, subscription.id, change.sequencer);
-        if later.boxed().await? { Ok(()) } else { Err(PlainError::Changed) }
+        if later.boxed().await? { outcome } else { Err(PlainError::Changed) }
     }
 
     /// Reads the destination's current object, unless this site is too outdated to replace it. A
@@ -317,54 +338,6 @@ impl PlainDelivery<'_> {
         Ok(())
     }
 
-    /// Uploads an object, on the condition that the destination is still in the state `remote`.
-    async fn send_object(
-        &self,
-        mut reader: ObjectReader,
-        rule: &ReplicationRule,
-        remote: &Remote,
-    ) -> Result<(), PlainError> {
-        let DeliveryRequest { bucket, key, change, .. } = self.request;
-        self.check_replicable(&reader.head)?;
-        self.catalog.open_key(bucket, key, &mut reader.head.encryption, None).boxed().await?;
-        let mut headers = headers::of_object(
-            &reader.head,
-            rule,
-            change.sequencer,
-            headers::term_of(bucket).as_deref(),
-        );
-        headers.extend(self.lock_headers(&reader.head).boxed().await?);
-        let condition = remote.condition();
-        match self.upload(&reader, &headers, &condition).boxed().await {
-            Err(PlainError::Remote(error))
-                if !condition.is_empty() && may_be_conditional(&error) =>
-            {
-                // If nothing changed, the destination does not support the condition.
-                match self.read_remote().await?.condition() == condition {
-                    true => self.upload(&reader, &headers, &HeaderMap::new()).boxed().await,
-                    false => Err(PlainError::Changed),
-                }
-            }
-            result => result,
-        }
-    }
-
-    fn check_replicable(&self, record: &ObjectRecord) -> Result<(), PlainError> {
-        if !is_readable_by_owner(self.request.bucket, record) {
-            return Err(PlainError::Unreplicable(UNREADABLE));
-        }
-        match record.encryption.as_deref() {
-            Some(it) if it.kept_by == MasterKeyRef::Client => Err(PlainError::Unreplicable(
-                "the object is encrypted with a customer-provided key, which is not stored",
-            )),
-            Some(_) if !self.client.is_confidential() => Err(PlainError::Unreplicable(
-                "cannot send an encrypted object over plain HTTP; give the target an https URL, \
-                 and run 'quorate replication verify --repair'",
-            )),
-            _ => Ok(()),
-        }
-    }
-
     /// Returns the destination's newest object under a key whose current version is a delete marker.
     async fn newest_hidden(&self) -> Result<Option<RemoteHead>, PlainError> {
         let key = self.request.key.as_str();
@@ -425,13 +398,4 @@ impl PlainDelivery<'_> {
         let rules = self.request.subscription.replication_rules();
         ReplicationRule::applicable(rules, self.request.key.as_str(), tags)
     }
-}
-
-/// Returns whether the condition of a write may have caused `error`. A server that rejects a large
-/// upload early may close the connection before its response is read.
-fn may_be_conditional(error: &RemoteError) -> bool {
-    matches!(error.status(), Some(409 | 412 | 501))
-        || error.is_missing_object()
-        || matches!(error.code(), "InvalidArgument" | "InvalidRequest" | "NotImplemented")
-        || matches!(error, RemoteError::Transport(TransportError::BrokenOff(_)))
 }

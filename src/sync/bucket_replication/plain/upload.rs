@@ -8,9 +8,11 @@
 //!   parts. After a restart, the node starts a new upload.
 //! - *A large PUT or part keeps failing.* The object is sent in smaller parts instead, and the
 //!   replica then has a different ETag.
+//! - *The destination requires parts of equal size.* The object is sent in such parts instead.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 
 use futures_util::future::join_all;
 use futures_util::{FutureExt as _, StreamExt as _};
@@ -52,8 +54,8 @@ type TransferName = (BucketId, SubscriptionId, Key);
 /// The state of a transfer between attempts.
 #[derive(Clone, Default)]
 struct Transfer {
-    /// The [`digest`] of the object.
-    object: String,
+    /// The [`digest`] of the object, and whether its parts are uneven.
+    object: (String, bool),
     upload_id: Option<String>,
     /// The number of consecutive attempts that were interrupted before they finished a part.
     interruptions: u32,
@@ -85,6 +87,12 @@ pub(super) fn split_parts(size: u64) -> Vec<u64> {
     (0..size.div_ceil(part)).map(|index| part.min(size - index * part)).collect()
 }
 
+/// Returns whether the parts differ in size, apart from a smaller last part.
+fn are_uneven(sizes: &[u64]) -> bool {
+    let [first, middle @ .., last] = sizes else { return false };
+    last > first || middle.iter().any(|size| size != first)
+}
+
 async fn md5_of(reader: &ObjectReader, range: Range<u64>) -> Result<[u8; 16], CatalogError> {
     let (mut md5, mut data) = (Md5::default(), reader.read(range));
     while let Some(piece) = data.next().await {
@@ -102,8 +110,32 @@ impl PlainDelivery<'_> {
         headers: &HeaderMap,
         condition: &HeaderMap,
     ) -> Result<(), PlainError> {
+        let parts = original_parts(&reader.head);
+        if !parts.as_deref().is_some_and(are_uneven) {
+            return self.transfer(reader, parts, headers, condition).await;
+        }
+        if !self.experience.needs_equal_parts.load(Ordering::Relaxed) {
+            match self.transfer(reader, parts, headers, condition).await {
+                Err(PlainError::Remote(error)) if error.code() == "InvalidPart" => {}
+                result => return result,
+            }
+            self.experience.needs_equal_parts.store(true, Ordering::Relaxed);
+            self.abort_open_upload().await;
+        }
+        self.transfer(reader, Some(split_parts(reader.head.size)), headers, condition).await
+    }
+
+    /// Starts or resumes the transfer of an object in `parts`, or in one request.
+    async fn transfer(
+        &self,
+        reader: &ObjectReader,
+        parts: Option<Vec<u64>>,
+        headers: &HeaderMap,
+        condition: &HeaderMap,
+    ) -> Result<(), PlainError> {
         let (record, name) = (&reader.head, self.transfer_name());
-        let (object, parts) = (digest(record), original_parts(record));
+        // A stored part of the right size has the wrong data if the boundaries before it differ.
+        let object = (digest(record), parts.as_deref().is_some_and(are_uneven));
         let largest = parts.iter().flatten().copied().max().unwrap_or(record.size);
         let known = self.uploads.0.lock().get(&name).filter(|it| it.object == object).cloned();
         let mut transfer = match known {
