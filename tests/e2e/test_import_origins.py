@@ -1,21 +1,18 @@
 """Imports from real stores whose listings deviate from S3's: SeaweedFS and MinIO."""
 
 import pathlib
-import secrets
-import subprocess
 from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from botocore.exceptions import BotoCoreError, ClientError
 
-from cluster import Cluster, clean_environment, free_port, until
+from cluster import Cluster
 from content import MIB, data
-from minio_clients import SDKS
 from programs import stored
 from refusals import refused
 from replicas import catch_up, replicate, rule, verify
+from storage_servers import seaweedfs_server
 from test_bucket_import import PADDING, STALLED, Migration, check_listings_are_merged, minio  # noqa: F401 (fixture)
 
 pytestmark = pytest.mark.lengthy
@@ -28,26 +25,8 @@ def cluster(new_module_cluster: Any) -> Any:
 
 @pytest.fixture
 def seaweedfs(cluster: Cluster, tmp_path: pathlib.Path) -> Iterator[Migration]:
-    services = ("master", "volume", "filer", "s3")
-    ports = {f"{service}.port{kind}": free_port() for service in services for kind in ("", ".grpc")}
-    endpoint, key = f"http://127.0.0.1:{ports['s3.port']}", ("seaweed-root", secrets.token_hex(8))
-    command = [str(SDKS / "seaweedfs/bin/weed"), "server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3"]
-    command += ["-master.telemetry=false", "-master.peers=none", "-master.volumeSizeLimitMB=16", "-volume.max=100"]
-    command += ["-s3.port.iceberg=0", *(f"-{name}={port}" for name, port in ports.items())]
-    environment = clean_environment(HOME=str(tmp_path), AWS_ACCESS_KEY_ID=key[0], AWS_SECRET_ACCESS_KEY=key[1])
-
-    def is_ready() -> bool:
-        try:
-            return bool(cluster.client(endpoint, key).list_buckets())
-        except (BotoCoreError, ClientError):
-            return False
-
-    with subprocess.Popen(command, env=environment, cwd=tmp_path, stderr=subprocess.DEVNULL) as process:
-        try:
-            until(is_ready, 90, lambda: "SeaweedFS did not start")
-            yield Migration(cluster, endpoint, key)
-        finally:
-            process.kill()
+    with seaweedfs_server(tmp_path) as server:
+        yield Migration(cluster, server.endpoint, server.key)
 
 
 @pytest.mark.needs("seaweedfs")
