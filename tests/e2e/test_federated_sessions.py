@@ -131,6 +131,23 @@ def test_a_claim_must_have_the_exact_name_of_a_policy(world: World) -> None:
         with refused("AccessDenied"):
             world.session(policy=[other])
 
+    world.create_policy("no-uploads", deny("s3:PutObject"))
+    assert world.write(world.session(policy=["readonly", "uploads"])) == "AccessDenied"
+    with refused("AccessDenied"):
+        world.session(policy=["readwrite", "No-Uploads"])
+
+
+@pytest.mark.lengthy
+def test_a_trust_policy_can_test_the_request(new_cluster: NewCluster) -> None:
+    with contextlib.closing(Issuer()) as issuer:
+        world = World(cluster := new_cluster(1), issuer)
+        reconfigure(cluster, cluster.more_config.replace(SECRET, f'{SECRET}\nconsole_role_arn = "{world.web_role}"'))
+        keys = {"aws:UserAgent": ["Boto3/*", "python-urllib3/*"], "aws:ResourceAccount": world.account.number}
+        trusted = federated_trust(world.account.arn(f"oidc-provider/{issuer.name}"), {"StringLike": keys})
+        world.account.iam.update_assume_role_policy(RoleName="web", PolicyDocument=trusted)
+
+        assert (world.write(world.session(world.web_role)), world.write(world.sign_on())) == ("ok", "ok")
+
 
 @pytest.mark.parametrize("names", [["writeonly"], ["restriction", "readwrite"]])
 def test_deleting_a_policy_never_widens_a_session(world: World, names: list[str]) -> None:
@@ -271,7 +288,13 @@ def test_sessions_and_revocations_reach_a_site_of_an_earlier_release(new_cluster
     with contextlib.closing(Issuer()) as issuer, contextlib.closing(SitePair(east, west)) as sites:
         world = World(east, issuer)
         ada, bob = [world.session(), world.session(world.web_role)], world.session(sub="bob")
+        guest = world.session(client_id="guest")
+        guests = [guest, world.chain(guest), world.session(world.web_role, client_id="guest")]
         upgrade(sites.east)
+        of_guests: list[Condition] = [{"StringEquals": {"jwt:client_id": "guest"}}]
+        for key in (*guests, world.chain(guest)):
+            assert world.denying(key, of_guests) == of_guests
+        assert world.denying(guest, [{"StringEquals": {it: "x"}} for it in ("jwt:email", "ldap:groups")]) == []
         world.create_policy("custom", allow("s3:*"))
         ada += [world.session(policy="custom"), world.chain(world.session())]
         client(sites.west, "s3", world.account.key).create_bucket(Bucket="in-west")

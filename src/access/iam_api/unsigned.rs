@@ -51,7 +51,8 @@ pub(super) async fn run(
     let policy = params.get("Policy").map(IdentityPolicy::parse).transpose();
     let sign_in = SignIn {
         registry: state.registry(),
-        call: CallContext::new(state.config.clock.wall(), request.peer),
+        call: CallContext::new(state.config.clock.wall(), request.peer)
+            .with_request(&request.parts),
         lifetime: seconds.map_or(Lifetime::Default, Lifetime::Seconds),
         policy: policy.map_err(IamError::from)?,
         on_verified: audit::federated,

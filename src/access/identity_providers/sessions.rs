@@ -182,6 +182,7 @@ impl SignIn<'_> {
         let (values, tags) =
             (claims::by_condition_name(claims, &audience), claims::session_tags(claims)?);
         let call = self.call.clone().with("sts:RoleSessionName", request.session_name);
+        let call = call.with_resource_account(&account.owner().0);
         let call = with_values(call.with_resource_tags(&role.tags), provider.name(), ':', &values);
         let call = with_values(call, "jwt", ':', &values);
         let unknown = [provider.name(), "jwt"].map(|it| claims::distributed_keys(claims, it));
@@ -257,7 +258,7 @@ impl SignIn<'_> {
         audience: String,
     ) -> Result<WebSession, FederationError> {
         let account = self.configured_account(&rules.account)?;
-        let policies = existing_policies(&account, claims::policy_names(claims, &rules.claim));
+        let policies = existing_policies(&account, claims::policy_names(claims, &rules.claim))?;
         if policies.is_empty() {
             let claim = &rules.claim;
             return Err(denied(format!("the token's '{claim}' claim names no policy that exists")));
@@ -286,11 +287,30 @@ fn with_values(
 /// Returns the distinct names that refer to a policy of the account. The other names are dropped,
 /// because a claim often lists groups that have nothing to do with storage. Letter case must match,
 /// because `ConsoleAdmin` and `consoleAdmin` can be different groups at the issuer.
-fn existing_policies(account: &Account, names: Vec<String>) -> Vec<String> {
-    let existing = names
-        .into_iter()
-        .filter(|name| account.policy_by_name(name).is_ok_and(|it| it.name == *name));
-    existing.collect::<BTreeSet<_>>().into_iter().collect()
+fn existing_policies(
+    account: &Account,
+    names: Vec<String>,
+) -> Result<Vec<String>, FederationError> {
+    let (names, mut existing) = (BTreeSet::from_iter(names), Vec::new());
+    for name in &names {
+        let Ok(policy) = account.policy_by_name(name) else { continue };
+        if policy.name == *name {
+            existing.push(name.clone());
+        } else if !names.contains(&policy.name) && has_denial(&policy.document()) {
+            return Err(denied(format!(
+                "the token names the policy '{}' as '{name}', and that policy restricts access; \
+                 use the same letter case for both names",
+                policy.name
+            )));
+        }
+    }
+    Ok(existing)
+}
+
+fn has_denial(policy: &IdentityPolicy) -> bool {
+    // Serializing the document again removes its white space and escapes.
+    let document = serde_json::from_str::<serde_json::Value>(policy.text());
+    document.map_or(true, |it| it.to_string().to_lowercase().contains(r#""effect":"deny""#))
 }
 
 impl Federation {

@@ -10,7 +10,7 @@ use axum::extract::rejection::JsonRejection;
 use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use http::Extensions;
+use http::{Extensions, HeaderMap};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -89,13 +89,20 @@ async fn start(
 async fn finish(
     State(state): State<Arc<ConsoleState>>,
     extensions: Extensions,
+    headers: HeaderMap,
     body: Result<Json<Callback>, JsonRejection>,
 ) -> Result<Response, ConsoleError> {
     audit::operation(Api::Console, "SignIn");
     let callback = parse(body, "code, verifier and redirect_uri")?;
+    let mut call = CallContext::new(state.config.clock.wall(), extensions.get::<Peer>().copied());
+    for name in ["referer", "user-agent"] {
+        if let Some(value) = headers.get(name) {
+            call = call.with(name, String::from_utf8_lossy(value.as_bytes()));
+        }
+    }
     let sign_in = SignIn {
         registry: state.config.catalog.registry(),
-        call: CallContext::new(state.config.clock.wall(), extensions.get::<Peer>().copied()),
+        call,
         lifetime: Lifetime::Longest,
         policy: None,
         on_verified: audit::federated,

@@ -29,6 +29,7 @@ pub(super) const PERSON_KEYS: [&str; 5] =
 /// treat an unknown value as absent.
 const EXTERNAL_KEYS: [&str; 4] = ["jwt:aud", "jwt:name", "jwt:upn", "jwt:groups"];
 const ISSUER_KEY: &str = "jwt:iss";
+const PROVIDER_KEY: &str = "aws:federatedprovider";
 
 /// The size up to which an encoded session fits in a token, in bytes. The margin covers the salt,
 /// the authentication tag and the header of the list of unknown keys.
@@ -55,7 +56,9 @@ impl Session {
 
     /// Returns the claim in a key of the form `ISSUER:CLAIM`, if the key names the session's issuer.
     fn claim_in<'a>(&self, key: &'a str) -> Option<&'a str> {
-        let (_, issuer) = self.values.get(ISSUER_KEY)?.first()?.split_once("://")?;
+        let after =
+            |key: &str, start: &str| Some(self.values.get(key)?.first()?.split_once(start)?.1);
+        let issuer = after(ISSUER_KEY, "://").or_else(|| after(PROVIDER_KEY, ":oidc-provider/"))?;
         let (prefix, rest) = key.split_at_checked(issuer.len())?;
         // An issuer without a port must not supply the claims of one with a port.
         let is_port = |claim: &&str| {
@@ -70,6 +73,23 @@ impl Session {
         let mut values = self.values.clone();
         values.retain(|key, _| is_provider_key(key) || key == UNKNOWN_KEYS);
         values
+    }
+
+    /// Returns whether the identity provider may have a value for a key that `values` lacks.
+    fn may_lack(&self, key: &str) -> bool {
+        let has = |key: &str| self.values.contains_key(key);
+        let is_of_other_provider = match key.starts_with("ldap:") {
+            true => has(ISSUER_KEY) || has(PROVIDER_KEY),
+            false => has("ldap:user"),
+        };
+        if self.parent.is_some() || !is_provider_key(key) || is_of_other_provider {
+            return false;
+        }
+        let is_external = matches!(self.subject, StoredSubject::External { .. });
+        let is_always_kept = is_external && !self.can_omit(key);
+        let mut unknown = self.values.get(UNKNOWN_KEYS).into_iter().flatten();
+        !(self.has_all_values || is_always_kept)
+            || unknown.any(|it| it == ALL_ABSENT_KEYS || it == key)
     }
 
     fn can_omit(&self, key: &str) -> bool {
@@ -110,10 +130,6 @@ impl Principal {
     #[must_use]
     pub fn has_unknown_value(&self, key: &ConditionKey) -> bool {
         let (ConditionKey::Named(key), Some(session)) = (key, &self.session) else { return false };
-        let Some(unknown) = session.values.get(UNKNOWN_KEYS) else { return false };
-        let stored = session.stored_key(key);
-        is_provider_key(&stored)
-            && session.value(key).is_none()
-            && unknown.iter().any(|it| it == ALL_ABSENT_KEYS || it.as_str() == &*stored)
+        session.value(key).is_none() && session.may_lack(&session.stored_key(key))
     }
 }

@@ -127,6 +127,10 @@ pub(super) struct Session {
     /// The name of the external person from whose session this one was assumed.
     #[serde(rename = "x", default, skip_serializing_if = "Option::is_none")]
     pub(super) external_name: Option<String>,
+    /// Whether a provider key that is neither in `values` nor listed as unknown is absent. An earlier
+    /// release kept only some of these keys.
+    #[serde(rename = "w", default)]
+    pub(super) has_all_values: bool,
 }
 
 impl Format for Session {
@@ -277,6 +281,7 @@ impl SessionRequest<'_> {
             boundaries,
             values,
             external_name,
+            has_all_values: earlier.is_none_or(|session| session.has_all_values),
         })
     }
 }
@@ -330,6 +335,9 @@ impl Registry {
         self.require_identity_support("temporary credentials")?;
         if request.policy.as_ref().is_some_and(IdentityPolicy::denies_revision_5_actions) {
             self.require_revision_5_actions()?;
+        }
+        if request.policy.as_ref().is_some_and(IdentityPolicy::has_revision_6_keys) {
+            self.require_revision_6_keys()?;
         }
         let context = self.coordinator.context();
         let now = context.clock.wall();
