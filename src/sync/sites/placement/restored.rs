@@ -7,9 +7,7 @@
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
-use quorate_catalog::{
-    Catalog, CatalogError, DeliveryError, DeliveryRequest, MasterKeyRef, VersionId,
-};
+use quorate_catalog::{Catalog, CatalogError, DeliveryError, DeliveryRequest, VersionId};
 use quorate_registry::settings::{EventKind, Purpose, Subscription};
 use quorate_registry::{BucketRecord, RegistryError};
 
@@ -28,7 +26,7 @@ type VersionQuery = (String, Key, Option<VersionId>);
 #[derive(Default)]
 struct Found {
     modified: UnixMillis,
-    /// Whether setting the version aside would lose its data or its lock.
+    /// Whether setting the version aside would lose its lock.
     must_be_sent: bool,
 }
 
@@ -47,12 +45,8 @@ async fn find(
     match Box::pin(catalog.get_object(bucket, key, version)).await {
         Ok(reader) => {
             let (head, now) = (&reader.head, catalog.coordinator().context().clock.wall());
-            let has_customer_key =
-                head.encryption.as_ref().is_some_and(|it| it.kept_by == MasterKeyRef::Client);
-            Ok(Some(Found {
-                modified: head.modified,
-                must_be_sent: has_customer_key || is_locked(head, now),
-            }))
+
+            Ok(Some(Found { modified: head.modified, must_be_sent: is_locked(head, now) }))
         }
         Err(CatalogError::DeleteMarker { .. }) => Ok(Some(Found::default())),
         Err(CatalogError::NoSuchKey | CatalogError::NoSuchVersion) => Ok(None),
