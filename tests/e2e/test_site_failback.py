@@ -28,12 +28,17 @@ LIFECYCLE = {
 }
 
 
+def server(response, site):
+    return response["ResponseMetadata"]["HTTPHeaders"].get("x-quorate-served-by", site)
+
+
 class History:
     """The clients and their records. A version is a pair of a key and a version ID."""
 
     def __init__(self, bucket):
         self.bucket, self.stopping = bucket, threading.Event()
         self.data, self.retained, self.held, self.maybe_deleted = {}, set(), set(), set()
+        self.deleted, self.maybe_locked, self.writers = set(), set(), {}
         self.acknowledged = {"east": 0, "west": 0}
 
     def run_client(self, site, nodes):
@@ -41,18 +46,22 @@ class History:
         choices = random.Random(site)
         while not self.stopping.wait(0.1):
             with contextlib.suppress(BotoCoreError, ClientError):
-                self.operate(choices.choice(clients), choices)
+                self.operate(site, choices.choice(clients), choices)
                 self.acknowledged[site] += 1
 
-    def operate(self, s3, choices):
+    def operate(self, site, s3, choices):
         action = choices.choice(["put", "put", "put", "tag", "tag", "retain", "hold", "delete"])
         if action == "put" or not self.data:
             key = choices.choice([*KEYS, "tmp/a", "tmp/b", "tmp/c"])
             body = choices.randbytes(choices.choice([100, 50_000]))
-            self.data[key, s3.put_object(Bucket=self.bucket, Key=key, Body=body)["VersionId"]] = body
+            response = s3.put_object(Bucket=self.bucket, Key=key, Body=body)
+            self.writers[key, response["VersionId"]] = server(response, site)
+            self.data[key, response["VersionId"]] = body
             return
         version = choices.choice(list(self.data))
         where = {"Bucket": self.bucket, "Key": version[0], "VersionId": version[1]}
+        if action in ("retain", "hold"):
+            self.maybe_locked.add(version)
         if action == "tag":
             s3.put_object_tagging(**where, Tagging={"TagSet": [{"Key": "n", "Value": str(choices.randrange(99))}]})
         elif action == "retain":
@@ -63,7 +72,9 @@ class History:
             self.held.add(version)
         else:
             self.maybe_deleted.add(version)
-            s3.delete_object(**where)
+            # A site also acknowledges the deletion of a version that it has not received.
+            if server(s3.delete_object(**where), site) == self.writers[version]:
+                self.deleted.add(version)
 
     def await_progress(self, *sites):
         wanted = {site: self.acknowledged[site] + 40 for site in sites}
@@ -128,6 +139,8 @@ def test_split_brain_loses_no_version_and_no_lock(new_cluster):
     for node in (sites.east, sites.west):
         catch_up(node, bucket)
         history.check(node.s3(), bucket)
+        stored = {(it["Key"], it["VersionId"]) for it in node.s3().list_object_versions(Bucket=bucket)["Versions"]}
+        assert not stored & (history.deleted - history.maybe_locked)
     history.check(backup_s3, replica)
     assert report(sites.east, "site", "verify", bucket)[0]["copies"][0]["differing_keys"] == 0
     backup_link.close()
