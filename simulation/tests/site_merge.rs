@@ -328,9 +328,10 @@ fn backup_has_not_caught_up_while_a_writing_site_is_silent() {
         let services = all[0].services().unwrap();
         let has_caught_up = async || {
             sites.sleep(5).await;
-            let mut report = Box::pin(services.replicator().unwrap().status(None)).await.unwrap();
-            services.node().placements().include_other_sites(&mut report).await;
-            report.replications[0].caught_up
+            let (placements, replicator) =
+                (services.node().placements(), services.replicator().unwrap());
+            Box::pin(placements.replication_status(replicator, None)).await.unwrap().replications[0]
+                .caught_up
         };
         assert!(has_caught_up().await);
 

@@ -5,12 +5,23 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 
 use quorate_network::client::HttpResponse;
+use quorate_sync::bucket_replication::ReplicationReport;
 use quorate_sync::sites::{BucketPlacement, CopyState, FailoverReport};
 
+use super::features::Feature;
 use super::ledger::Action;
 use super::operator::placement_at;
 use super::{BUCKET, Run, SECOND_BUCKET};
 use crate::sites::Site;
+
+/// Returns the report of `quorate replication status`.
+async fn backup_status(site: &Site) -> anyhow::Result<ReplicationReport> {
+    let replicator = site.services()?.replicator().cloned().context("no replicator")?;
+    site.command(|node| async move {
+        node.placements().replication_status(&replicator, Some(BUCKET)).await
+    })
+    .await
+}
 
 impl Run {
     /// Checks the data, the freshness and the replication status of a GET that started at `started`.
@@ -64,8 +75,37 @@ impl Run {
                         .with_context(|| format!("I14: false lag at {}", site.name)),
                 );
             }
+            self.judge(Box::pin(self.check_backup_claim(site)).await);
             self.deployment.time.sleep(Duration::from_secs(2)).await;
         }
+    }
+
+    /// Checks that `site` does not report a backup as caught up while a write cannot have reached it.
+    async fn check_backup_claim(&self, site: &Site) -> anyhow::Result<()> {
+        let asked = self.now();
+        if !self.features.has(Feature::Backup) || self.ledger.borrow().backup_down_since.is_none() {
+            return Ok(());
+        }
+        let has_caught_up = Box::pin(backup_status(site))
+            .await
+            .is_ok_and(|it| it.replications.iter().any(|it| it.caught_up));
+        let ledger = self.ledger.borrow();
+        let unsent = ledger.writes.iter().find(|put| {
+            put.is_put()
+                && put.is_acknowledged()
+                && put.time.end < asked
+                && ledger.backup_down_since.is_some_and(|since| since < put.time.start)
+                && !self.features.expires(&put.key)
+                && !ledger
+                    .of(&put.key)
+                    .any(|it| matches!(it.action, Action::Delete | Action::DeleteVersion))
+        });
+        ensure!(
+            !has_caught_up || unsent.is_none(),
+            "I14: caught up at {}, but the backup lacks {unsent:?}",
+            site.name
+        );
+        Ok(())
     }
 
     fn check_lag(&self, shown: &BucketPlacement, asked: Duration) -> anyhow::Result<()> {
@@ -119,9 +159,7 @@ impl Run {
             ensure!(is_stable, "{name} has {own:?}");
         }
         for site in &sites {
-            let services = site.services()?;
-            let report =
-                services.replicator().context("no replicator")?.status(Some(BUCKET)).await?;
+            let report = Box::pin(backup_status(site)).await?;
             let is_stored = placement_at(site, BUCKET)?.is_stored_at(site.name);
             ensure!(
                 !is_stored || report.replications.iter().all(|it| it.caught_up),

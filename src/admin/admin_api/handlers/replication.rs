@@ -44,11 +44,11 @@ async fn report(
     control: &dyn ClusterControl,
     bucket: Option<&str>,
 ) -> ApiResult<ReplicationReport> {
-    let mut report = respond(replicator(control)?.status(bucket).await)?;
-    if let Some(placements) = control.placements() {
-        Box::pin(placements.include_other_sites(&mut report)).await;
-    }
-    Ok(report)
+    let replicator = replicator(control)?;
+    respond(match control.placements() {
+        Some(placements) => Box::pin(placements.replication_status(replicator, bucket)).await,
+        None => replicator.status(bucket).await,
+    })
 }
 
 async fn status(Call { control, .. }: Call) -> ApiResult<ReplicationReport> {

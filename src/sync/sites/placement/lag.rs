@@ -13,11 +13,10 @@ use serde::{Deserialize, Serialize};
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::{Placement, PlacementMode, Purpose};
+use quorate_registry::settings::{Placement, Purpose};
 
 use super::monitor::StatusReport;
 use super::{PlacementError, Placements};
-use crate::bucket_replication::ReplicationReport;
 
 /// The part of a bucket's placement on which the sites must agree.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,36 +97,6 @@ impl Reports {
 }
 
 impl Placements {
-    /// Adds the writes that have not reached this site to a report on its replication targets (I14).
-    #[doc(hidden)]
-    pub async fn include_other_sites(&self, report: &mut ReplicationReport) {
-        let Some(local) = self.sites.local().filter(|_| !has_bug("caught-up-ignores-sites")) else {
-            return;
-        };
-        let reports = Box::pin(self.reports()).await;
-        for state in &mut report.replications {
-            let Ok((_, placement)) = self.placed(&state.bucket) else { continue };
-            let accepts_writes = |site: &&str| {
-                *site == placement.home
-                    || placement.mode == PlacementMode::Active
-                    || placement.failed.contains_key(*site)
-            };
-            for site in senders(&placement, &local).filter(accepts_writes) {
-                let backlog = reports
-                    .current(site)
-                    .filter(|_| placement.is_stored_at(&local))
-                    .map(|it| it.backlog(&state.bucket, &local));
-                state.caught_up &= backlog.as_ref().is_some_and(|it| it.pending == 0);
-                let silence =
-                    format!("site '{site}' may have writes that this site has not received");
-                match backlog {
-                    Some(backlog) => state.pending += backlog.pending,
-                    None => state.last_error = state.last_error.take().or(Some(silence)),
-                }
-            }
-        }
-    }
-
     /// Returns the deliveries of the buckets that this site shares with other sites.
     pub(super) async fn local_deliveries(
         &self,

@@ -16,6 +16,7 @@
 //! - *A failed home is only cut off.* It keeps accepting writes. They are delivered or set aside
 //!   when it learns the new term.
 
+mod backup_status;
 mod conflicts;
 mod entries;
 mod failover;
