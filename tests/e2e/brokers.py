@@ -20,20 +20,21 @@ LOGIN = "writer:pass%40word@"
 
 
 class Kafka:
-    """One broker with a plain listener, and a TLS listener that requires SASL."""
+    """One broker with a plain listener, and a TLS listener that requires SASL. It can join a `first` one."""
 
-    def __init__(self, folder: pathlib.Path) -> None:
-        self.folder, self.port, self.tls_port, controller = folder, free_port(), free_port(), free_port()
+    def __init__(self, folder: pathlib.Path, first: "Kafka | None" = None) -> None:
+        self.folder, self.port, self.tls_port = folder, free_port(), free_port()
+        self.controller: str = first.controller if first else f"127.0.0.1:{free_port()}"
         self.ca, certificate, key = certificates(folder)
         (folder / "keystore.pem").write_text(key.read_text() + certificate.read_text())
         listeners = f"PLAINTEXT://127.0.0.1:{self.port},SASL_SSL://127.0.0.1:{self.tls_port}"
         modules = "org.apache.kafka.common.security"
         (folder / "server.properties").write_text(f"""
-process.roles=broker,controller
-node.id=1
-controller.quorum.voters=1@127.0.0.1:{controller}
+process.roles={"broker" if first else "broker,controller"}
+node.id={2 if first else 1}
+controller.quorum.voters=1@{self.controller}
 controller.listener.names=CONTROLLER
-listeners={listeners},CONTROLLER://127.0.0.1:{controller}
+listeners={listeners}{"" if first else ",CONTROLLER://" + self.controller}
 advertised.listeners={listeners}
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL
 sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512

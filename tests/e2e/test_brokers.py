@@ -119,6 +119,30 @@ def test_a_kafka_quota_delays_events_without_duplicating_them(
         consumer.close()
 
 
+@pytest.mark.needs("kafka")
+def test_events_follow_a_kafka_partition_to_its_new_leader(node: Node, tmp_path: pathlib.Path) -> None:
+    kafka, first, messages = pytest.importorskip("kafka"), Kafka(tmp_path), []
+    (tmp_path / "second").mkdir()
+    second, address = Kafka(tmp_path / "second", first), f"127.0.0.1:{first.port}"
+
+    def write_and_receive(sizes: list[int]) -> None:
+        write(node, bucket, sizes[-1:])
+        consumer = kafka.KafkaConsumer("events", bootstrap_servers=address, auto_offset_reset="earliest")
+        receive_in_order(
+            messages, lambda: [json.loads(it.value) for batch in consumer.poll(500).values() for it in batch], sizes
+        )
+        consumer.close()
+
+    with first.started():
+        with second.started():
+            admin = kafka.KafkaAdminClient(bootstrap_servers=address)
+            admin.create_topics([kafka.admin.NewTopic("events", -1, -1, replica_assignments={0: [2, 1]})])
+            admin.close()
+            bucket = subscribe(node, f"kafka://127.0.0.1:{second.port},{address}/events")
+            write_and_receive([1])
+        write_and_receive([1, 2])
+
+
 @needs_nats
 def test_jetstream_stores_each_event_once_across_a_crash(node, tmp_path):
     server, messages = Nats(tmp_path, f'jetstream {{ store_dir: "{tmp_path}/data" }}'), []
