@@ -4,6 +4,7 @@ import json
 import secrets
 from collections.abc import Callable
 
+import pytest
 from playwright.sync_api import expect
 
 from browser import Tab
@@ -106,6 +107,7 @@ def test_an_edit_in_a_strong_bucket_never_overwrites_an_unseen_value(owner, clus
     assert ask(cluster.nodes[0], f"/console/kv/v1/{bucket}/leader", None).status == 401
 
 
+@pytest.mark.lengthy
 def test_a_user_with_only_key_value_rights_finds_its_entries(new_tab: Callable[..., Tab], cluster: Cluster) -> None:
     account = Account(cluster.nodes[0])
     bucket, key = account.bucket(), account.user("app")

@@ -41,6 +41,7 @@ def test_stat_counts_the_objects_of_the_callers_own_buckets(node: Node, tmp_path
     report = tenant("mc stat store/filled")
 
     assert "Total size: 10 B" in report and "Objects count: 2" in report
+    assert json.loads(sdk(node.s3_port, node.cluster.key).get_data_usage_info())["isComplete"] is True
     assert "filled" not in sdk(node.s3_port, ROOT_KEY).get_data_usage_info()
 
 
@@ -69,6 +70,7 @@ def test_a_tenant_sees_its_quota_but_cannot_lift_it(node: Node, tmp_path: pathli
     assert "1.0 MiB" in tenant("mc quota info store/rented")
 
 
+@pytest.mark.lengthy
 def test_a_user_needs_the_admin_actions_of_minio(node: Node, sh: Shell) -> None:
     requests = {
         "admin:DataUsageInfo": ("GET", "datausageinfo"),

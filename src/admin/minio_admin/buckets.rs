@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use quorate_base::env::UnixMillis;
-use quorate_catalog::Catalog;
+use quorate_catalog::{BucketCounts, Catalog};
 use quorate_network::signature::dates;
 use quorate_registry::identities::IamError;
 use quorate_registry::settings::{Quota, Right, SettingsChange, StorageAmount};
@@ -32,17 +32,19 @@ struct QuotaRequest {
     requests: u64,
 }
 
-/// Returns the size and the number of the objects in each bucket, without key-value entries.
+/// Returns the size and the number of the objects in each bucket, without key-value entries, and
+/// whether every shard was counted.
 pub(super) async fn count_objects(
     catalog: &Catalog,
     buckets: &[Arc<BucketRecord>],
-) -> Vec<StorageAmount> {
-    stream::iter(0..buckets.len())
-        .map(|index| catalog.counts_of(&buckets[index]))
+) -> (Vec<StorageAmount>, bool) {
+    let counts: Vec<BucketCounts> = stream::iter(0..buckets.len())
+        .map(|index| catalog.recent_counts_of(&buckets[index]))
         .buffered(USAGE_QUERIES_MAX)
-        .map(|contents| contents.usage.objects - contents.values)
         .collect()
-        .await
+        .await;
+    let amounts = counts.iter().map(|it| it.usage.objects - it.values).collect();
+    (amounts, counts.iter().all(|it| it.is_complete))
 }
 
 /// Requires an action of this module. Earlier releases stored a Deny of `admin:*` as a list that
@@ -74,7 +76,8 @@ pub(super) async fn usage(
     require(call, "GetDataUsage")?;
     let mut buckets = call.registry.buckets();
     buckets.retain(|bucket| bucket.lets(call.principal.account(), Right::Read));
-    let amounts = count_objects(catalog, &buckets).await;
+    // An incomplete count is not an error, because `mc stat` would then show every bucket as empty.
+    let (amounts, is_complete) = count_objects(catalog, &buckets).await;
     let (mut details, mut sizes) = (Map::new(), Map::new());
     for (bucket, &StorageAmount { bytes, objects }) in buckets.iter().zip(&amounts) {
         let versions = if bucket.is_versioned() { objects } else { 0 };
@@ -87,6 +90,7 @@ pub(super) async fn usage(
         "lastUpdate": dates::iso(now),
         "objectsCount": total.objects,
         "objectsTotalSize": total.bytes,
+        "isComplete": is_complete,
         "bucketsCount": buckets.len(),
         "bucketsUsageInfo": details,
         "bucketsSizes": sizes,

@@ -43,7 +43,7 @@ pub(super) async fn describe(cluster: &dyn ClusterView, catalog: &Catalog) -> Va
     let summary = cluster.summary().await;
     let buckets = catalog.registry().buckets();
     let bucket_count = buckets.len();
-    let amounts = count_objects(catalog, &buckets).await;
+    let (amounts, _) = count_objects(catalog, &buckets).await;
     let total =
         |part: fn(&StorageAmount) -> u64| amounts.iter().map(part).fold(0, u64::saturating_add);
     let state = |is_up: bool| if is_up { "online" } else { "offline" };
