@@ -44,7 +44,8 @@ def compare(servers: Servers, seeds: range) -> int:
     for seed in seeds:
         rng, kind = random.Random(seed), ["user", "session", "user", "service account"][seed % 4]
         own, narrowing = statements(rng), [] if kind == "user" else statements(rng)
-        while kind == "session" and "aws:groups" in json.dumps(narrowing):
+        # MinIO rejects NotAction in these policies, and Quorate rejects aws:groups in a session policy.
+        while "NotAction" in str(narrowing) or (kind == "session" and "aws:groups" in str(narrowing)):
             narrowing = statements(rng)
         shared = [admin_statement(rng), *(statements(rng) if rng.random() < 0.4 else [])]
         built_in = rng.choice(["", "", "", "", "readonly", "writeonly", "readwrite", "consoleAdmin"])

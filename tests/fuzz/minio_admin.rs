@@ -1,7 +1,7 @@
 //! Fuzz targets for the encrypted bodies and the policies of the MinIO admin API.
 
 use super::encryption::{Header, Suite};
-use super::policy_translation::parse_policy;
+use super::policy_documents::parse_policy;
 use quorate_base::env::OsEntropy;
 use quorate_fuzz::Target;
 use quorate_registry::settings::policy::IdentityPolicy;

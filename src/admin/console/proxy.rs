@@ -25,7 +25,7 @@ pub(super) const DOWNLOAD_PREFIX: &str = "/console/download";
 
 /// Request headers that are forwarded, in addition to `x-amz-*` and `x-quorate-*`. `Origin` is
 /// excluded so that a bucket's CORS rules cannot expose the console.
-const FORWARDED_HEADERS: [&str; 10] = [
+const FORWARDED_HEADERS: [&str; 11] = [
     "accept",
     "content-length",
     "content-md5",
@@ -36,6 +36,7 @@ const FORWARDED_HEADERS: [&str; 10] = [
     "user-agent",
     "x-forwarded-for",
     "x-forwarded-proto",
+    "x-forwarded-tls-version",
 ];
 
 /// Object headers that browsers and proxies would act on. Responses carry each header under the

@@ -21,7 +21,8 @@ use super::proxy::HOST;
 use super::sessions::Principal;
 
 /// Headers that identify the client to policies and to the audit log.
-const CLIENT_HEADERS: [&str; 3] = ["user-agent", "x-forwarded-for", "x-forwarded-proto"];
+const CLIENT_HEADERS: [&str; 4] =
+    ["user-agent", "x-forwarded-for", "x-forwarded-proto", "x-forwarded-tls-version"];
 /// Maximum number of attempts for a request that is throttled or finds too few replicas.
 const ATTEMPTS_MAX: u32 = 6;
 /// Delay before the first retry. It doubles for each further retry.

@@ -20,7 +20,7 @@ use super::call::Call;
 use super::changes::{self, Status, find, is_user_key};
 use super::error::{ApiError, Code};
 use super::policies::to_json;
-use super::policy_translation::{is_blank_policy, parse_policy};
+use super::policy_documents::{is_blank_policy, parse_policy};
 
 /// The expiry that MinIO clients display as "never".
 const NEVER: UnixMillis = UnixMillis(0);

@@ -12,7 +12,6 @@ use quorate_registry::identities::{
 use quorate_registry::settings::policy::IdentityPolicy;
 
 use super::error::{ApiError, Code};
-use super::policies::to_json;
 
 /// The status of a user, a group or an access key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -171,7 +170,7 @@ pub fn put_policy(
     if let Ok(existing) = edit.policy_by_name(name) {
         check_case("policy", &existing.name, name)?;
         let is_same = match existing.is_builtin {
-            true => to_json(&existing.document())? == to_json(&document)?,
+            true => existing.document().text() == document.text(),
             false => existing.document() == document,
         };
         if is_same {

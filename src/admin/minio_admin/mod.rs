@@ -31,13 +31,13 @@ mod info;
 mod metrics;
 mod operation;
 mod policies;
-mod policy_translation;
+mod policy_documents;
 mod users;
 
 pub use error::ApiError;
 pub use frontend::{MinioAdminConfig, MinioAdminFrontend};
 pub use info::{ClusterSummary, ClusterView, NodeSummary};
-pub use policy_translation::{is_blank_policy, parse_policy};
+pub use policy_documents::{is_blank_policy, parse_policy};
 
 #[cfg(test)]
 #[path = "../../../tests/fuzz/minio_admin.rs"]

@@ -18,7 +18,7 @@ use quorate_registry::settings::policy::IdentityPolicy;
 use super::call::Call;
 use super::changes::{self, find, find_policy, policy_names};
 use super::error::{ApiError, Code};
-use super::policy_translation::parse_policy;
+use super::policy_documents::parse_policy;
 
 /// Creates or replaces a policy.
 pub(super) async fn add(call: &Call<'_>) -> Result<(), ApiError> {

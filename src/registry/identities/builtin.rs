@@ -35,20 +35,11 @@ const DEFINITIONS: [(&str, &str, &[&str]); 11] = [
     ("writeonly", "Allows uploading objects.", &["s3:PutObject"]),
 ];
 
-/// The built-in policies in MinIO's dialect.
-const MINIO_NAMES: [&str; 4] = ["consoleAdmin", "readonly", "readwrite", "writeonly"];
-
 static POLICIES: LazyLock<Vec<Arc<ManagedPolicy>>> = LazyLock::new(|| {
     let build = |(name, description, actions): (&str, &str, &[&str])| {
-        let is_minio = MINIO_NAMES.contains(&name);
-        let resource = if is_minio && !actions.contains(&"*") { "arn:aws:s3:::*" } else { "*" };
-        let statement = json!({"Effect": "Allow", "Action": actions, "Resource": [resource]});
+        let statement = json!({"Effect": "Allow", "Action": actions, "Resource": ["*"]});
         let text = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
-        let document = match is_minio {
-            true => IdentityPolicy::from_valid_minio(&text),
-            false => IdentityPolicy::from_valid(text),
-        };
-        let created = UnixMillis(0);
+        let (created, document) = (UnixMillis(0), IdentityPolicy::from_valid(text));
         Arc::new(ManagedPolicy {
             id: format!("ANPA{:X<17}", name.to_ascii_uppercase()),
             name: name.to_owned(),
@@ -73,4 +64,11 @@ pub fn builtin_policies() -> &'static [Arc<ManagedPolicy>] {
 
 pub(super) fn find(name: &str) -> Option<&'static Arc<ManagedPolicy>> {
     POLICIES.iter().find(|policy| policy.name.eq_ignore_ascii_case(name))
+}
+
+/// Returns whether `document` is that of a built-in policy with one of MinIO's names. Such a policy is
+/// in AWS's dialect, because MinIO's would widen the rights of its existing holders.
+pub(super) fn has_minio_name(document: &IdentityPolicy) -> bool {
+    let named = ["consoleAdmin", "readonly", "readwrite", "writeonly"].into_iter().filter_map(find);
+    named.flat_map(|policy| &policy.versions).any(|it| it.document.is_clone_of(document))
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use super::session_values::{ALL_ABSENT_KEYS, UNKNOWN_KEYS};
 use crate::settings::policy::{AccountNumber, ConditionContext, ConditionKey, TLS_VERSION_KEY};
 use quorate_base::env::UnixMillis;
 use quorate_network::http::{Caller as Peer, tls_version_number};
@@ -65,6 +66,13 @@ impl CallContext {
             .with(RESOURCE_ACCOUNT, AccountNumber::of(owner).to_string())
     }
 
+    /// Returns whether the identity provider has a value for `key` that its token omits.
+    fn is_unknown(&self, key: &str) -> bool {
+        let mut unknown = self.named.get(UNKNOWN_KEYS).into_iter().flatten();
+        !self.named.contains_key(key)
+            && unknown.any(|it| it == ALL_ABSENT_KEYS || it.eq_ignore_ascii_case(key))
+    }
+
     /// Adds the tags that the call sets, as `aws:RequestTag/KEY` and `aws:TagKeys`.
     #[must_use]
     pub fn with_request_tags(self, tags: &TagMap) -> Self {
@@ -98,6 +106,7 @@ impl ConditionContext for CallContext {
             ConditionKey::Named(name) if name == TLS_VERSION_KEY && self.is_encrypted => {
                 self.named.get(name)?.clone()
             }
+            ConditionKey::Named(name) if self.is_unknown(name) => return None,
             ConditionKey::Named(name) => named(name),
             ConditionKey::Header(name) => {
                 Some(named(name)).filter(|it| it.iter().all(|it| it.len() <= HEADER_BYTES_MAX))?

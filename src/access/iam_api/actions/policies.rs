@@ -59,7 +59,8 @@ pub(in crate::iam_api) fn list(account: &Account, call: &Call<'_>) -> Outcome {
 /// Handles CreatePolicyVersion.
 pub(in crate::iam_api) fn create_version(edit: &mut AccountEdit<'_>, call: &Call<'_>) -> Outcome {
     let id = call.policy(edit)?.reference();
-    let version = edit.create_policy_version(&id, call.document()?)?;
+    let document = edit.policy(&id)?.document().edited(call.params.required("PolicyDocument")?)?;
+    let version = edit.create_policy_version(&id, document)?;
     if call.params.flag("SetAsDefault")? {
         edit.set_default_version(&id, version.number)?;
     }

@@ -126,9 +126,12 @@ impl Permit {
         self.context.check(action, ObjectState::Found(found))
     }
 
-    /// Returns whether a policy explicitly denies an additional action on the same key.
+    /// Returns whether a policy denies an additional action on the same key. In MinIO's dialect, the
+    /// lack of an allow counts too.
     pub(crate) fn is_denied(&self, action: Action) -> bool {
-        self.context.is_denied(action, ObjectState::Found(&ObjectSettings::default()))
+        let untagged = ObjectSettings::default();
+        let object = ObjectState::Found(&untagged);
+        self.context.is_denied(action, object) || self.context.lacks_minio_allow(action, object)
     }
 
     /// Returns the effective owner of the object.

@@ -176,7 +176,7 @@ impl AccessContext {
         object: ObjectState<'_>,
     ) -> PolicyDecision {
         self.evaluate(principal.account(), action, object, |query| {
-            match self.minio_action(action).filter(|_| principal.has_minio_policies()) {
+            match self.minio_action(action) {
                 Some(name) => principal.decide_as(query, name),
                 None => principal.decide(query),
             }
@@ -220,10 +220,25 @@ impl AccessContext {
     /// Returns whether the caller may learn that the object of `action` does not exist. MinIO tells any
     /// caller that could have read it, and AWS any caller that may list the bucket.
     pub(super) fn reveals_absence(&self, action: Action) -> bool {
-        let is_minio = self.caller.limited().is_some_and(Principal::has_minio_policies)
-            && self.acts_for_owner(action)
-            && action.for_version() != Action::GetObjectVersionAttributes;
-        self.allows(if is_minio { action } else { Action::ListBucket }, ObjectState::Absent)
+        let (list, object) = (Action::ListBucket, ObjectState::Absent);
+        let principal = self.caller.limited().filter(|it| {
+            it.has_minio_policies()
+                && self.acts_for_owner(action)
+                && action.for_version() != Action::GetObjectVersionAttributes
+        });
+        let Some(principal) = principal else { return self.allows(list, object) };
+        self.allows(action, object)
+            && self.evaluate(principal.account(), list, object, |query| {
+                principal.is_decided_by_minio_policies(query)
+            })
+    }
+
+    /// Returns whether a caller with policies in MinIO's dialect lacks an allow for the action.
+    pub(super) fn lacks_minio_allow(&self, action: Action, object: ObjectState<'_>) -> bool {
+        self.caller.limited().is_some_and(|it| {
+            it.has_minio_policies()
+                && self.own_decision(it, action, object) != PolicyDecision::Allowed
+        })
     }
 
     /// Describes the request to the policies that `decide` evaluates, which belong to `author`.

@@ -1,9 +1,10 @@
 //! The combination of a principal's policies, each of which is read in its own dialect.
 //!
 //! A stored policy records its dialect. A session policy arrives through STS, which both AWS and MinIO
-//! have, but only MinIO narrows a session without a role. Such a policy is in MinIO's dialect, unless
-//! the rights that it narrows come only from policies in AWS's dialect.
+//! have. It must allow a request in AWS's dialect. If the session has no role and its caller may have
+//! come from MinIO, it must allow the request in MinIO's dialect too.
 
+use crate::identities::builtin;
 use crate::identities::context::{CallContext, PrincipalCall};
 use crate::identities::sessions::StoredSubject;
 use crate::settings::policy::{
@@ -32,8 +33,8 @@ impl Principal {
     /// resource may still allow the request.
     #[must_use]
     pub fn decide(&self, query: &PolicyQuery<'_>) -> PolicyDecision {
-        let name =
-            if self.has_minio_policies() { minio_action(query.action) } else { query.action };
+        let may_need_name = self.has_minio_policies() || self.is_session();
+        let name = if may_need_name { minio_action(query.action) } else { query.action };
         let decision = self.decide_as(query, name);
         // MinIO accepts either action for a listing of versions.
         if query.action == "s3:ListBucketVersions" && decision != PolicyDecision::Allowed {
@@ -66,6 +67,7 @@ impl Principal {
         }
         // MinIO's Allow of an action includes versions, so a Deny in the other dialect must too.
         let extends_to_versions = name != query.action
+            && self.has_minio_policies()
             && query.action.contains("Version")
             && !query.action.ends_with("Acl");
         match extends_to_versions && self.is_denied_in_aws(&PolicyQuery { action: name, ..*query })
@@ -75,12 +77,11 @@ impl Principal {
         }
     }
 
-    /// Returns whether any of the principal's policies is read in MinIO's dialect.
+    /// Returns whether any of the principal's policies is in MinIO's dialect.
     #[doc(hidden)]
     #[must_use]
     pub fn has_minio_policies(&self) -> bool {
         self.policies.iter().chain(&self.boundaries).any(IdentityPolicy::is_minio)
-            || (self.kind() == PrincipalKind::Root && !self.split_boundaries().1.is_empty())
     }
 
     /// Returns whether only policies in MinIO's dialect stand against a request.
@@ -89,14 +90,11 @@ impl Principal {
     pub fn is_decided_by_minio_policies(&self, query: &PolicyQuery<'_>) -> bool {
         let allows =
             |it: &IdentityPolicy| it.is_minio() || it.evaluate(query) == PolicyDecision::Allowed;
-        let boundaries = match self.kind() {
-            PrincipalKind::Role => &self.boundaries[..],
-            _ => self.split_boundaries().0,
-        };
+
         self.has_minio_policies()
             && !self.has_too_many_policies()
             && !self.is_denied_in_aws(query)
-            && boundaries.iter().all(allows)
+            && self.boundaries.iter().all(allows)
     }
 
     /// Returns whether a policy withholds `action` on some resource whose ARN starts with `prefix`, by a
@@ -116,8 +114,8 @@ impl Principal {
         };
         self.decide(&query) != PolicyDecision::Allowed
             && (self.policies.iter().chain(&self.boundaries).any(withholds)
-                || (self.has_minio_policies()
-                    && self.split_boundaries().1.iter().any(denies_as_minio)))
+                || (self.may_come_from_minio()
+                    && self.session_policies().iter().any(denies_as_minio)))
     }
 
     fn is_denied_in_aws(&self, query: &PolicyQuery<'_>) -> bool {
@@ -126,27 +124,40 @@ impl Principal {
             .any(|it| !it.is_minio() && it.evaluate(query) == PolicyDecision::Denied)
     }
 
-    /// Returns the policy of the key, and the policies of the session.
-    fn split_boundaries(&self) -> (&[IdentityPolicy], &[IdentityPolicy]) {
-        let of_session = self.session.as_ref().map_or(0, |session| session.boundaries.len());
-        self.boundaries.split_at(self.boundaries.len().saturating_sub(of_session))
+    /// Returns the boundaries other than the policy of the key.
+    fn session_policies(&self) -> &[IdentityPolicy] {
+        self.session.as_ref().map(|session| session.boundaries.as_slice()).unwrap_or_default()
     }
 
     fn is_within_boundaries(&self, query: &PolicyQuery<'_>, name: &str) -> bool {
-        let (of_key, of_session) = self.split_boundaries();
         let allows =
             |policy: &IdentityPolicy| self.evaluate(policy, query, name) == PolicyDecision::Allowed;
-        let session_allows = |policy: &IdentityPolicy| match self.kind() {
-            // Assuming a role must not lift a denial of the earlier session.
-            PrincipalKind::Role if self.began_without_role() => {
-                allows(policy)
-                    && self.evaluate_as_minio(policy, query, minio_action(query.action))
-                        != PolicyDecision::Denied
+        let passes_as_minio =
+            |policy: &IdentityPolicy| match self.evaluate_as_minio(policy, query, name) {
+                PolicyDecision::Allowed => true,
+                PolicyDecision::Denied => false,
+                // A role follows AWS's rules, but must not lift a restriction of the earlier session.
+                PolicyDecision::Silent => {
+                    self.kind() == PrincipalKind::Role
+                        && !policy.excepts(name, query.resource.unwrap_or_default())
+                }
+            };
+        let of_session = self.session_policies();
+        self.boundaries.iter().all(allows)
+            && (of_session.is_empty()
+                || !self.may_come_from_minio()
+                || of_session.iter().all(passes_as_minio))
+    }
+
+    /// Returns whether the session policies may have been written for MinIO.
+    fn may_come_from_minio(&self) -> bool {
+        match self.kind() {
+            PrincipalKind::Root => true,
+            PrincipalKind::Role => self.began_without_role(),
+            PrincipalKind::User | PrincipalKind::External => {
+                self.has_minio_policies() || self.policies.iter().any(builtin::has_minio_name)
             }
-            kind if kind == PrincipalKind::Role || !self.has_minio_policies() => allows(policy),
-            _ => self.evaluate_as_minio(policy, query, name) == PolicyDecision::Allowed,
-        };
-        of_key.iter().all(allows) && of_session.iter().all(session_allows)
+        }
     }
 
     fn began_without_role(&self) -> bool {

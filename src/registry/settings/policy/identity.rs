@@ -148,6 +148,21 @@ impl IdentityPolicy {
         Self(Document::new(text.to_owned(), Some(minio_storage::encode_without_fallback(text))))
     }
 
+    /// Parses an edited text of this policy in the same dialect, so that the statements which the edit
+    /// leaves alone keep their meaning.
+    ///
+    /// # Errors
+    /// Returns [`MalformedPolicy`] for the first invalid or unsupported element.
+    #[doc(hidden)]
+    pub fn edited(&self, text: &str) -> Result<Self, MalformedPolicy> {
+        if self.is_minio() { Self::parse_minio(text) } else { Self::parse(text) }
+    }
+
+    /// Returns whether both values are the same policy, and not merely equal.
+    pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0.0, &other.0.0)
+    }
+
     /// Returns whether the policy is in MinIO's dialect.
     #[doc(hidden)]
     #[must_use]

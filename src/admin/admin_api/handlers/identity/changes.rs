@@ -229,11 +229,7 @@ impl Change for SetPolicyRequest {
             edit.delete_policy_version(&policy, version_number(id)?)?;
         }
         let Some(text) = &self.document else { return Ok(()) };
-        // An edit must not change the meaning of the statements that it leaves alone.
-        let document = match edit.policy(&policy)?.document().is_minio() {
-            true => IdentityPolicy::parse_minio(text)?,
-            false => IdentityPolicy::parse(text)?,
-        };
+        let document = edit.policy(&policy)?.document().edited(text)?;
         if edit.policy(&policy)?.versions.len() >= POLICY_VERSIONS_MAX {
             return Err(IamError::LimitExceeded(format!(
                 "cannot update policy '{name}', because it already has {POLICY_VERSIONS_MAX} \
@@ -316,7 +312,10 @@ impl Change for SetAccessKeyRequest {
         if self.expires_unix_ms.is_some_and(|unix_ms| unix_ms > EXPIRY_MAX) {
             return Err(invalid("the expiry of an access key must be before the year 10000"));
         }
-        let policy = self.policy.as_deref().map(IdentityPolicy::parse).transpose()?;
+        let policy = match (self.policy.as_deref(), &edit.key(name)?.policy) {
+            (Some(text), Some(old)) => Some(old.edited(text)?),
+            (text, _) => text.map(IdentityPolicy::parse).transpose()?,
+        };
         let updated = edit.update_key(name, |key| {
             if let Some(enabled) = self.enabled {
                 key.is_disabled = !enabled;
