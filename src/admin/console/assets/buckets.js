@@ -102,8 +102,8 @@ function listing(buckets, usage) {
   return [table('Buckets', [
     { title: 'Bucket', kind: 'name prose roomy', cell: (it) => [h('a', { href: to(hasOnlyValueRights(it) ? 'values' : 'objects', { bucket: it.name }) }, it.name), ' ', traits(it)] },
     { title: 'Objects', kind: 'number', cell: (it) => amount(usage.get(it.name), ({ objects }) => objects?.objects, count) },
-    ...(hasValues ? [{ title: 'Entries', kind: 'number', cell: (it) => amount(usage.get(it.name), ({ values }) => values?.objects, count) }] : []),
     { title: 'Size', kind: 'number', cell: (it) => amount(usage.get(it.name), ({ holds, values }) => (holds ?? values).bytes, bytes) },
+    ...(hasValues ? [{ title: 'Entries', kind: 'number', cell: (it) => amount(usage.get(it.name), ({ values }) => values?.objects, count) }] : []),
     { title: 'Consistency level', kind: 'wide-only', cell: (it) => it.level },
     { title: 'Replicas', kind: 'number wide-only', cell: replicaCount },
     { title: session.is_operator ? 'Accessed as' : 'Permissions', kind: 'wide-only', cell: access },
