@@ -143,15 +143,16 @@ def test_uneven_parts_reach_r2(pair: Pair, s3: Any) -> None:
 def test_rejected_uploads_end_or_back_off(pair: Pair, s3: Any) -> None:
     it = pair(Service)
     replicate(s3, it.bucket, rule(it.arn))
-    it.service.rejection = error(501, "NotImplemented")
+    it.service.rejection = error(400, "EntityTooLarge")
     s3.put_object(Bucket=it.bucket, Key="k", Body=b"data")
-    assert "NotImplemented" in settle(it)["last_error"]
+    assert "EntityTooLarge" in settle(it)["last_error"]
 
-    it.service.rejection = error(500, "InternalError")
+    # MinIO responds like this to encrypted uploads until it has a KMS. Each attempt is repeated without its condition.
+    it.service.rejection = error(501, "NotImplemented")
     it.service.requests.clear()
     assert verify(it.node, it.bucket, "--repair") == (1, {"k": "missing"})
     time.sleep(13)
-    assert 1 < it.service.puts() <= 5 and status_of(s3, it.bucket, "k") == "PENDING"
+    assert 2 < it.service.puts() <= 10 and status_of(s3, it.bucket, "k") == "PENDING"
     it.service.rejection = None
     catch_up(it.node, it.bucket)
     assert stored(s3, it.remote) == {"k": b"data"}

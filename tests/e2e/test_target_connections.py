@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from brokers import PASSWORD, USER, RabbitMq
 from cluster import Cluster, Node, free_port, until
 from iam_accounts import Account, allow, session_key
 from issuer import CLIENT_ID, Issuer, certificates, federated_trust, reconfigure
@@ -72,6 +73,7 @@ def test_settings_that_would_have_no_effect_are_rejected(cluster: Cluster) -> No
         "or else either": [*s3, *key, "--credentials-file", "/run/aws"],
         "must be absolute": [*s3, "--credentials-file", "aws"],
         "an STS URL": [*s3, "--web-identity-token-file", "/run/token"],
+        "must use https": [*s3, "--web-identity-token-file=/t", "--sts-url", node.endpoint, "--proxy", node.endpoint],
         "a role needs": [*s3, *key, "--role-arn", "arn"],
         "a profile needs": [*s3, *key, "--profile", "backup"],
         "only to an S3 target": [node.endpoint, "--session-token", "token"],
@@ -200,3 +202,15 @@ def test_requests_pass_through_a_proxy(
         assert f"proxy {anonymous}" in failure_of(node, name)
         assert failure_of(node, name, "--no-proxy") == ""
         target(node, "remove", name, "--force")
+
+
+@pytest.mark.lengthy
+@pytest.mark.needs("rabbitmq")
+def test_rabbitmq_can_have_a_self_signed_certificate(cluster: Cluster, bucket: str, tmp_path: pathlib.Path) -> None:
+    node, server = cluster.nodes[0], RabbitMq(tmp_path)
+    for path, name in zip(self_signed(tmp_path, LOOPBACK), ("server.pem", "server.key"), strict=True):
+        path.replace(tmp_path / name)
+    target(node, "add", bucket, f"amqps://{USER}:{PASSWORD}@127.0.0.1:{server.tls_port}?queue=events")
+    with server.started():
+        assert "certificate" in failure_of(node, bucket, "--ca-file", server.ca)
+        assert failure_of(node, bucket, "--ca-file", tmp_path / "server.pem") == ""

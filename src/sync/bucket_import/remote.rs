@@ -167,7 +167,10 @@ impl RemoteOrigin {
     /// Returns whether the origin could answer for `key` only with the object of another key, such as
     /// `secret` for `/secret`. A client would otherwise escape a policy that names the other key.
     async fn is_alias(&self, key: &Key) -> Result<bool, ImportError> {
-        Ok(is_irregular_key(key.as_str()) && !Box::pin(self.lists_exactly(key.as_str())).await?)
+        // SeaweedFS stores no such key, although its listings can repeat the requested prefix.
+        Ok(is_irregular_key(key.as_str())
+            && (!Box::pin(self.lists_exactly(key.as_str())).await?
+                || Box::pin(self.is_product(&["SeaweedFS"])).await))
     }
 
     async fn get(

@@ -23,16 +23,30 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The key of the upload, after the prefix of a rule.
 const PROBE_KEY: &str = "quorate-target-test";
 
-async fn upload_and_abort(client: &S3Client, key: &str) -> Result<(), (&'static str, RemoteError)> {
+#[derive(Debug, thiserror::Error)]
+enum ProbeError {
+    #[error("the bucket can be listed, but rejects uploads: {0}")]
+    Rejected(String),
+    #[error("uploads work, but the test upload '{0}' remains; allow s3:AbortMultipartUpload: {1}")]
+    NotAborted(String, RemoteError),
+}
+
+fn rejected(cause: impl ToString) -> ProbeError {
+    ProbeError::Rejected(cause.to_string())
+}
+
+async fn upload_and_abort(client: &S3Client, key: &str) -> Result<(), ProbeError> {
     let headers =
         HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"))]);
-    let id =
-        client.create_upload(key, headers).await.map_err(|it| ("CreateMultipartUpload", it))?;
+    let id = client
+        .create_upload(key, headers)
+        .await
+        .map_err(|it| rejected(format!("CreateMultipartUpload: {it}")))?;
     let part = S3Request::new(Method::PUT, key).query("partNumber", "1").query("uploadId", &id);
     let uploaded = client.execute(part.bytes(PROBE_KEY)).await;
     let aborted = client.abort_upload(key, &id).await;
-    uploaded.map_err(|error| ("UploadPart", error))?;
-    aborted.map_err(|error| ("AbortMultipartUpload", error))
+    uploaded.map_err(|error| rejected(format!("UploadPart: {error}")))?;
+    aborted.map_err(|error| ProbeError::NotAborted(key.to_owned(), error))
 }
 
 impl Replicator {
@@ -62,21 +76,23 @@ impl Replicator {
             return Ok(());
         }
         let probe = self.probe_uploads(target, source.as_ref()).boxed();
-        let cause = match timeout_at(clock, deadline_in(clock, PROBE_TIMEOUT), probe).await {
-            Some(Ok(())) => return Ok(()),
-            Some(Err(cause)) => cause,
-            None => format!("the endpoint did not respond within {PROBE_TIMEOUT:?}"),
-        };
-        let advice =
-            format!("; if it is only for imports, run 'quorate target set {name} --read-only'");
-        let advice = if source.is_none() { advice.as_str() } else { "" };
-        Err(format!("the bucket can be listed, but rejects uploads: {cause}{advice}"))
+        match timeout_at(clock, deadline_in(clock, PROBE_TIMEOUT), probe).await {
+            Some(Err(error @ ProbeError::Rejected(_))) if source.is_none() => Err(format!(
+                "{error}; if it is only for imports, run 'quorate target set {name} --read-only'"
+            )),
+            Some(result) => result.map_err(|error| error.to_string()),
+            None => Err(format!("the test upload did not finish within {PROBE_TIMEOUT:?}")),
+        }
     }
 
-    async fn probe_uploads(&self, target: &Target, source: Option<&Source>) -> Result<(), String> {
+    async fn probe_uploads(
+        &self,
+        target: &Target,
+        source: Option<&Source>,
+    ) -> Result<(), ProbeError> {
         let client =
             s3_client(target, &self.connector, &self.catalog.coordinator().context().clock);
-        let client = client.map_err(|error| error.to_string())?;
+        let client = client.map_err(rejected)?;
         let peer = ExactPeer::over_s3(client.clone());
         match peer.probe(&self.catalog).boxed().await {
             // Exact replicas need only s3:ReplicateObject, which the peer has just checked.
@@ -84,11 +100,10 @@ impl Replicator {
                 return Ok(());
             }
             Ok(_) | Err(ExactError::Unsupported) => {}
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(rejected(error)),
         }
         let key = format!("{}{PROBE_KEY}", source.map_or("", |it| it.prefix.as_str()));
-        let result = upload_and_abort(&client, &key).boxed().await;
-        result.map_err(|(operation, error)| format!("{operation}: {error}"))
+        upload_and_abort(&client, &key).boxed().await
     }
 }
 

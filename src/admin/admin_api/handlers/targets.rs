@@ -1,10 +1,13 @@
 //! The handlers for targets. No response contains a secret.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use quorate_registry::identities::Secret;
 use quorate_registry::settings::policy::AccountNumber;
-use quorate_registry::{ALLOW_ACCOUNT_PREFIX, RemoteBucket, Target, TargetError, TargetUrl};
+use quorate_registry::{
+    ALLOW_ACCOUNT_PREFIX, ConnectionSettings, RemoteBucket, Target, TargetError, TargetUrl,
+};
 
 use super::identity::find_account;
 use crate::admin_api::control::ClusterControl;
@@ -87,6 +90,23 @@ fn assign<T>(
     Ok(())
 }
 
+/// Rejects an STS endpoint whose tokens and secret keys would cross the network as plaintext.
+fn require_confidential_sts(settings: &ConnectionSettings) -> Result<(), TargetError> {
+    let Some(url) = settings.sts_url.as_ref().filter(|url| !url.is_encrypted()) else {
+        return Ok(());
+    };
+    let is_loopback = url.servers().iter().all(|(host, _)| {
+        host == "localhost"
+            || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|it| it.is_loopback())
+    });
+    let problem = "the STS URL must use https, or be a loopback address without a proxy";
+    if is_loopback && settings.proxy.is_none() {
+        Ok(())
+    } else {
+        Err(TargetError::Invalid(problem.to_owned()))
+    }
+}
+
 impl TargetChange {
     /// Applies the fields that are set. The registry validates the result.
     fn apply(&self, target: &mut Target) -> Result<(), TargetError> {
@@ -111,7 +131,7 @@ impl TargetChange {
             assign(setting, field.as_deref(), |it| Ok(it.to_owned()))?;
         }
         settings.read_only = self.read_only.unwrap_or(settings.read_only);
-        Ok(())
+        require_confidential_sts(settings)
     }
 
     /// Removes the settings of the other sources of credentials, if the request names a source.

@@ -12,7 +12,7 @@ use quorate_network::client::s3::{RemoteError, RemoteHead, S3Request};
 use quorate_network::signature::dates;
 use quorate_registry::{Retention, RetentionMode};
 
-use super::headers::{has_merged_spaces, set};
+use super::headers::{has_simplified_headers, lacks_encryption, set};
 use super::{PlainDelivery, PlainError};
 
 const MODE: &str = "x-amz-object-lock-mode";
@@ -21,9 +21,11 @@ const HOLD: &str = "x-amz-object-lock-legal-hold";
 
 /// The reasons for which a replica is incomplete.
 pub(super) const TAGS_LEFT_OUT: &str = "the destination does not support tags";
-pub(super) const SPACES_MERGED: &str = "the destination rejects repeated spaces in a header";
+pub(super) const HEADERS_CHANGED: &str =
+    "the destination rejects repeated spaces or non-ASCII text in a header";
+pub(super) const UNENCRYPTED: &str = "the destination did not encrypt it";
 
-/// Returns whether the error of GetObjectTagging shows that the endpoint has no tags.
+/// Returns whether the error of a tagging request shows that the endpoint has no tags.
 pub(crate) fn lacks_tagging(error: &RemoteError) -> bool {
     matches!(error.status(), Some(405 | 501)) || error.code() == "NotImplemented"
 }
@@ -75,8 +77,11 @@ impl PlainDelivery<'_> {
             return tagged;
         }
         self.send_locks(record, head, version).boxed().await?;
-        if has_merged_spaces(head, record) {
-            return Err(PlainError::Incomplete(SPACES_MERGED));
+        if lacks_encryption(head, record) {
+            return Err(PlainError::Incomplete(UNENCRYPTED));
+        }
+        if has_simplified_headers(head, record) {
+            return Err(PlainError::Incomplete(HEADERS_CHANGED));
         }
         tagged
     }
@@ -96,10 +101,14 @@ impl PlainDelivery<'_> {
         {
             return Ok(());
         }
-        match self.client.get_tags(key, version).await {
+        let sent = match self.client.get_tags(key, version).await {
             // Writing unchanged tags would make a destination that replicates back send them again.
             Ok(stored) if has_tags_of(&stored, record) => Ok(()),
-            Ok(_) => Ok(self.client.put_tags(key, version, &tags).await?),
+            Ok(_) => self.client.put_tags(key, version, &tags).await,
+            Err(error) => Err(error),
+        };
+        match sent {
+            Ok(()) => Ok(()),
             Err(error) if !lacks_tagging(&error) => Err(error.into()),
             Err(_) if tags.is_empty() => Ok(()),
             Err(_) => Err(PlainError::Incomplete(TAGS_LEFT_OUT)),

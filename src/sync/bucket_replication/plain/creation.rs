@@ -1,6 +1,6 @@
 //! The creation of a replica, with fallbacks for the features that a destination lacks.
 //!
-//! The data is worth storing even if its tags or the exact spacing of a header are not. Such a
+//! The data is worth storing even if its tags or one of its headers cannot be stored. Such a
 //! delivery ends with [`PlainError::Incomplete`], so the object's status is `FAILED`.
 
 use std::sync::atomic::Ordering;
@@ -13,7 +13,7 @@ use quorate_network::client::TransportError;
 use quorate_network::client::s3::RemoteError;
 use quorate_registry::settings::ReplicationRule;
 
-use super::attributes::{SPACES_MERGED, TAGS_LEFT_OUT, lacks_tagging};
+use super::attributes::{HEADERS_CHANGED, TAGS_LEFT_OUT, UNENCRYPTED, lacks_tagging};
 use super::{PlainDelivery, PlainError, Remote, headers};
 use crate::bucket_replication::replicator::{UNREADABLE, is_readable_by_owner};
 
@@ -49,7 +49,23 @@ impl PlainDelivery<'_> {
         if let Err(PlainError::Remote(error @ RemoteError::Rejected { .. })) = &result {
             self.experience.record_rejection(key, error.to_string(), clock.monotonic());
         }
-        result
+        result?;
+        self.confirm_encryption(&reader.head).boxed().await
+    }
+
+    /// Checks a new replica, until the destination has proved that it encrypts. Garage does not.
+    async fn confirm_encryption(&self, record: &ObjectRecord) -> Result<(), PlainError> {
+        if record.encryption.is_none() || self.experience.encrypts.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let remote = Remote::read(self.client, record.key.as_str()).await?;
+        if let Some(head) = remote.head().filter(|head| headers::is_replica_of(head, record)) {
+            if headers::lacks_encryption(head, record) {
+                return Err(PlainError::Incomplete(UNENCRYPTED));
+            }
+            self.experience.encrypts.store(true, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// Uploads an object, and checks its tags until the destination has proved that it stores tags.
@@ -106,9 +122,8 @@ impl PlainDelivery<'_> {
             let text = error.to_string().to_ascii_lowercase();
             if rejects_tagging_header(&error, &text) && headers.remove(TAGGING).is_some() {
                 outcome = Err(PlainError::Incomplete(TAGS_LEFT_OUT));
-            } else if text.contains("invalid signature") && headers::merge_spaces(&mut headers) {
-                // Garage computes another signature than S3 for a value with repeated spaces.
-                outcome = Err(PlainError::Incomplete(SPACES_MERGED));
+            } else if simplify_headers(&mut headers, &text) {
+                outcome = Err(PlainError::Incomplete(HEADERS_CHANGED));
             } else if condition.is_empty() || !may_be_conditional(&error) {
                 return Err(error.into());
             } else if self.read_remote().await?.condition() == condition {
@@ -150,4 +165,11 @@ fn may_be_conditional(error: &RemoteError) -> bool {
         || error.is_missing_object()
         || matches!(error.code(), "InvalidArgument" | "InvalidRequest" | "NotImplemented")
         || matches!(error, RemoteError::Transport(TransportError::BrokenOff(_)))
+}
+
+/// Changes the headers that Garage rejects with the error `text`, and returns whether there were any.
+/// Garage computes another signature than S3 for a value with repeated spaces.
+fn simplify_headers(all: &mut HeaderMap, text: &str) -> bool {
+    (text.contains("invalid signature") && headers::merge_spaces(all))
+        || (text.contains("invalidheadervalue") && headers::remove_non_ascii(all))
 }

@@ -30,6 +30,8 @@ struct Pause {
 pub(in crate::bucket_replication) struct Experience {
     /// Whether the destination has returned the tags that an upload carried.
     pub(super) stores_tags: AtomicBool,
+    /// Whether the destination has encrypted a replica when it was asked to.
+    pub(super) encrypts: AtomicBool,
     /// Whether the destination has rejected parts of different sizes, as Cloudflare R2 does.
     pub(super) needs_equal_parts: AtomicBool,
     pauses: Mutex<BTreeMap<Key, Pause>>,

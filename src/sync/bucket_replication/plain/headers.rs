@@ -9,11 +9,14 @@ use quorate_network::client::s3::RemoteHead;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, ReplicationRule};
 
+use super::keys::is_irregular_key;
+
 const METADATA_PREFIX: &str = "x-amz-meta-";
 const ORIGIN_PREFIX: &str = "x-amz-meta-quorate-source-";
 const VERSION: &str = "x-amz-meta-quorate-source-version";
 const SEQUENCER: &str = "x-amz-meta-quorate-source-sequencer";
 const DIGEST: &str = "x-amz-meta-quorate-source-digest";
+const KEY: &str = "x-amz-meta-quorate-source-key";
 const TERM: &str = "x-amz-meta-quorate-source-term";
 
 /// S3's limit on the user metadata of an object, in bytes.
@@ -33,7 +36,7 @@ impl<'a> Origin<'a> {
     }
 }
 
-/// Returns the term of `bucket` with the bucket's identity, once the bucket has changed its home.
+/// Returns the term of `bucket` with the bucket's identity, if the bucket is placed at sites.
 pub(super) fn term_of(bucket: &BucketRecord) -> Option<String> {
     let term = bucket.settings.placement.as_ref()?.term;
     (term > 0).then(|| format!("{}-{term}", bucket.created.0))
@@ -45,6 +48,15 @@ pub(super) fn has_later_term(head: &RemoteHead, bucket: &BucketRecord) -> bool {
     let term = head.header(TERM).and_then(|it| it.strip_prefix(&origin)?.parse::<u64>().ok());
     let has_sites = bucket.settings.subscriptions.of(Purpose::Site).next().is_some();
     has_sites && bucket.settings.placement.as_ref().is_some_and(|it| Some(it.term) < term)
+}
+
+fn key_digest(key: &str) -> String {
+    hex::encode(&ring::digest::digest(&SHA256, key.as_bytes()).as_ref()[..12])
+}
+
+/// Returns whether `head` is a replica of the irregular key `key`.
+pub(super) fn has_source_key(head: &RemoteHead, key: &str) -> bool {
+    head.header(KEY) == Some(key_digest(key).as_str())
 }
 
 fn version_of(record: &ObjectRecord) -> String {
@@ -114,11 +126,30 @@ pub(super) fn merge_spaces(headers: &mut HeaderMap) -> bool {
     has_changed
 }
 
-/// Returns whether the replica `head` has a header of `record` only with merged spaces.
-pub(super) fn has_merged_spaces(head: &RemoteHead, record: &ObjectRecord) -> bool {
-    stored(record).iter().any(|(name, value)| {
-        with_single_spaces(value).is_some_and(|it| head.headers.get(name) == Some(&it))
+/// Removes the headers whose values are not ASCII, and returns whether there were any.
+pub(super) fn remove_non_ascii(headers: &mut HeaderMap) -> bool {
+    let others = headers.iter().filter(|(_, value)| !value.as_bytes().is_ascii());
+    let names: Vec<HeaderName> = others.map(|(name, _)| name.clone()).collect();
+    for name in &names {
+        headers.remove(name);
+    }
+    !names.is_empty()
+}
+
+/// Returns whether [`merge_spaces`] or [`remove_non_ascii`] has changed the replica `head`.
+pub(super) fn has_simplified_headers(head: &RemoteHead, record: &ObjectRecord) -> bool {
+    stored(record).iter().any(|(name, value)| match head.headers.get(name) {
+        Some(theirs) => with_single_spaces(value).as_ref() == Some(theirs),
+        None => !value.as_bytes().is_ascii(),
     })
+}
+
+/// Returns whether the destination has ignored the request to encrypt the replica `head`. Cloudflare
+/// R2 and Google Cloud Storage encrypt every object, and need not report it.
+pub(super) fn lacks_encryption(head: &RemoteHead, record: &ObjectRecord) -> bool {
+    record.encryption.is_some()
+        && head.header("x-amz-server-side-encryption").is_none()
+        && !matches!(head.header("server"), Some("cloudflare" | "UploadServer"))
 }
 
 /// Sets a header, unless `value` is not valid in HTTP.
@@ -139,6 +170,9 @@ pub(super) fn of_object(
     set(&mut headers, VERSION, &version_of(record));
     set(&mut headers, SEQUENCER, &format!("{sequencer:016X}"));
     set(&mut headers, DIGEST, &digest(record));
+    if is_irregular_key(record.key.as_str()) {
+        set(&mut headers, KEY, &key_digest(record.key.as_str()));
+    }
     term.into_iter().for_each(|term| set(&mut headers, TERM, term));
     // Some endpoints count the prefix of each name. The user's own metadata has priority.
     let metadata = headers.iter().filter(|(name, _)| name.as_str().starts_with(METADATA_PREFIX));

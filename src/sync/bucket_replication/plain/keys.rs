@@ -13,6 +13,7 @@ use http::Method;
 use quorate_base::types::Key;
 use quorate_network::client::s3::S3Request;
 
+use super::headers::has_source_key;
 use super::{PlainDelivery, PlainError, existing};
 
 const COLLISION: &str = "the destination would store the object under the key of another object";
@@ -47,9 +48,13 @@ impl PlainDelivery<'_> {
         }
     }
 
-    /// Keeps a copy of the data under `name`, unless the source has an object with that key.
+    /// Keeps a copy of the data under `name`, unless either side has another object with that key.
     async fn run_renamed(&self, name: &Key) -> Result<(), PlainError> {
-        if self.source_has(name).await? {
+        // The destination may have the only copy of an object that the source has deleted.
+        let occupant = self.client.head_object(name.as_str(), None).await?;
+        if occupant.is_some_and(|it| !has_source_key(&it, self.request.key.as_str()))
+            || self.source_has(name).await?
+        {
             return Err(PlainError::Unreplicable(COLLISION));
         }
         let result = self.run_rounds().await;
@@ -81,13 +86,14 @@ impl PlainDelivery<'_> {
             Err(error) if matches!(error.status(), Some(400 | 405)) && separators(key) == key => {
                 return Err(unstorable);
             }
-            // A policy can demand headers that only the real upload has. Amazon S3 keeps every key.
+            // A policy can demand headers that only the real upload has.
             Err(error) if error.status() == Some(403) => {
-                return if self.is_product("AmazonS3").await? {
-                    Ok(None)
-                } else {
-                    Err(error.into())
-                };
+                if self.is_product("SeaweedFS").await? {
+                    return Err(error.into());
+                }
+                let is_trimmed = key.starts_with('/') && self.is_product("MinIO").await?;
+                let name = is_trimmed.then(|| Key::new(key.trim_start_matches('/').to_owned()));
+                return name.transpose().map_err(|_| unstorable);
             }
             started => started?.1,
         };

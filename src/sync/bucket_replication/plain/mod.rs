@@ -81,6 +81,12 @@ pub(super) enum PlainError {
 impl PlainError {
     fn is_permanent(&self) -> bool {
         match self {
+            // These rejections can concern every object, and an operator can correct their cause.
+            Self::Remote(error)
+                if matches!(error.code(), "NotImplemented" | "InvalidStorageClass") =>
+            {
+                false
+            }
             Self::Remote(error) => !error.is_retryable(),
             Self::Unreplicable(_) | Self::Incomplete(_) => true,
             Self::Source(_) | Self::Changed | Self::LaterTerm | Self::Paused(_) => false,
@@ -124,6 +130,8 @@ impl Remote {
         match client.head_object(key, None).await {
             Ok(found) => Ok(found.map_or(Self::Absent, |head| Self::Present(Box::new(head)))),
             Err(error) if error.status() == Some(400) => Ok(Self::Unknown),
+            // Garage takes a key of only slashes for the bucket.
+            Err(RemoteError::Malformed(_)) if key.bytes().all(|it| it == b'/') => Ok(Self::Unknown),
             Err(error) => Err(error),
         }
     }
@@ -279,7 +287,8 @@ impl PlainDelivery<'_> {
             return Ok(remote);
         }
         let pending = self.catalog.pending_changes(bucket, key, subscription.id).boxed().await?;
-        let is_resync = pending.iter().flatten().any(|it| it.summary.kind == EventKind::Existing);
+        let is_resync = subscription.replication_rules().iter().any(|it| it.resynced)
+            && pending.iter().flatten().any(|it| it.summary.kind == EventKind::Existing);
         if is_resync { Ok(remote) } else { Err(PlainError::LaterTerm) }
     }
 
@@ -287,9 +296,14 @@ impl PlainDelivery<'_> {
     /// not replicated, and a client's deletion has its own change.
     fn may_have_expired(&self) -> bool {
         let DeliveryRequest { bucket, key, change, .. } = self.request;
-        let mut rules = bucket.settings.lifecycle.iter().filter(|rule| rule.expiration.is_some());
+        let mut rules = bucket
+            .settings
+            .lifecycle
+            .iter()
+            .filter(|rule| rule.enabled && rule.expiration.is_some());
         change.summary.version.is_some()
             && !change.summary.kind.is_deletion()
+            && !change.summary.kind.is_creation()
             && rules.any(|rule| {
                 key.as_str().starts_with(rule.filter.prefix.as_deref().unwrap_or_default())
             })
