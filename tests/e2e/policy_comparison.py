@@ -16,6 +16,8 @@ import urllib.parse
 from fnmatch import fnmatchcase
 from typing import Any
 
+import urllib3
+
 from iam_accounts import Key, client, policy, session_key
 from refusals import sign
 from test_minio_admin import PREFIX, encrypt
@@ -43,7 +45,9 @@ class Request:
 SETTINGS = ["policy", "tagging", "lifecycle", "encryption", "replication"]
 COPY, ATTRIBUTES = {"x-amz-copy-source": "{b}/{f}/red"}, {"x-amz-object-attributes": "ETag"}
 DELETION = "<Delete><Object><Key>{f}/gone</Key>%s</Object></Delete>"
+FORM = Request("POST /{b}")
 REQUESTS = [
+    FORM,
     Request("GET /"),
     Request("GET /?events=s3%3AObjectCreated%3A%2A{listen}"),
     *(Request(f"{method} /{{b}}") for method in ("PUT", "HEAD", "GET", "DELETE")),
@@ -188,9 +192,12 @@ def known_difference(request: Request, bucket: str, active: list[Statement]) -> 
     is_copy, path = "x-amz-copy-source" in request.headers, request.line.split()[1].partition("?")[0]
     differing_keys = {
         "aws:groups": True,
+        "s3:prefix": path.endswith(("/missing", "{f}/")),
         "ObjectTag": is_copy or "/red" in path or "x-amz-tagging" in request.headers,
         "s3:versionid": is_copy or "<VersionId>" in request.body,
     }
+    if "x-amz-object-lock-legal-hold" in request.headers:
+        return "Uploads with a legal hold"
     for it in active:
         negation = "" if it["Effect"] == "Deny" else "Not"
         actions, resources = it.get(negation + "Action", []), it.get(negation + "Resource", [])
@@ -251,6 +258,12 @@ class Server:
             is_stream = "events=" in path and response.status == 200
             return response.status, "" if is_stream else response.read().decode("latin-1")
 
+    def _post_form(self, key: Key, bucket: str, folder: str) -> tuple[int, str]:
+        form = self.client("s3", key).generate_presigned_post(bucket, f"{folder}/new")
+        with urllib3.PoolManager(headers={"user-agent": "tool"}, retries=False, timeout=60) as pool:
+            response = pool.request("POST", form["url"], fields={**form["fields"], "file": ("new", b"1")})
+            return response.status, response.data.decode()
+
     def admin(self, line: str, document: Any = None, *, encrypted: bool = False) -> str:
         body = b"" if document is None else json.dumps(document).encode()
         body = encrypt(body, self.root[1]) if encrypted else body
@@ -280,11 +293,20 @@ class Server:
             self.has_service_key = True
         return SERVICE_KEY
 
+    def aws_session(self, narrowing: list[Statement]) -> Key:
+        """Returns a session in Quorate whose only restriction is a session policy in AWS's dialect."""
+        iam = self.client("iam", self.root)
+        for holder, is_group in ((USER, "false"), (GROUP, "true")):
+            self.admin(f"PUT set-user-or-group-policy?isGroup={is_group}&policyName=&userOrGroup={holder}")
+        iam.attach_user_policy(UserName=USER, PolicyArn="arn:aws:iam::aws:policy/AdministratorAccess")
+        return self.key("session", narrowing)
+
     def grants(self, key: Key, request: Request, place: tuple[str, str]) -> set[str]:
         """Returns an empty set for a denied request. The set for ListBuckets contains the listed names."""
         ids = {**self.ids[place], "listen": self.listen}
         headers = {name: value.format(**ids) for name, value in request.headers.items()}
-        status, text = self.send(key, request.line.format(**ids), request.body.format(**ids).encode(), headers)
+        line, body = request.line.format(**ids), request.body.format(**ids).encode()
+        status, text = self._post_form(key, *place) if request is FORM else self.send(key, line, body, headers)
         if "AccessDenied" in text or (status == 403 and not text):
             return set()
         assert status not in (403, 500, 503) or "InvalidObjectState" in text, (self.endpoint, request, text)

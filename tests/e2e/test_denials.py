@@ -61,11 +61,36 @@ def test_a_denial_of_deletes_covers_versions_in_minios_dialect_only(account: Acc
         assert writes_but_cannot_delete(node, key, bucket), statements
         assert shown(node, account.key, key[0]) == statements
 
-    session = account.narrow(account.key, allow("*"), NO_DELETES[1])
     role = account.role("all", trust(account.arn("root")), allow("*"))
-    chained = session_key(client(node, "sts", session).assume_role(RoleArn=role, RoleSessionName="chained"))
-    assert writes_but_cannot_delete(node, session, bucket) and writes_but_cannot_delete(node, chained, bucket)
+    for statements in ([allow("*"), NO_DELETES[1]], [{**excepted, "Resource": "*"}]):
+        session = account.narrow(account.key, *statements)
+        chained = session_key(client(node, "sts", session).assume_role(RoleArn=role, RoleSessionName="chained"))
+        assert writes_but_cannot_delete(node, session, bucket) and writes_but_cannot_delete(node, chained, bucket)
     assert send(node, "DELETE", f"/{bucket}/a?versionId=null", key=account.user("aws", excepted))[0] == 204
+
+
+def test_sessions_and_built_in_policies_gain_no_rights_from_minios_dialect(account: Account) -> None:
+    node, bucket, reader = account.node, account.bucket(), account.user("reader")
+    account.s3.put_object(Bucket=bucket, Key="a")
+    account.iam.attach_user_policy(UserName="reader", PolicyArn="arn:aws:iam::aws:policy/readonly")
+    session = account.narrow(account.key, allow(["s3:GetObject", "s3:ListBucket"], f"arn:aws:s3:::{bucket}/*"))
+
+    for key in (reader, session):
+        headers = {"x-amz-security-token": key[2]} if key is session else {}
+        paths = [f"/{bucket}/a", f"/{bucket}/a?versionId=null", f"/{bucket}/missing", f"/{bucket}", "/"]
+        assert [send(node, "GET", path, headers, key=key)[0] for path in paths] == [200, 403, 403, 403, 403]
+    by_id = {**deny("s3:*"), "Condition": {"StringEquals": {"aws:userid": "reader"}}}
+    with refused("AccessDenied"):
+        client(node, "s3", account.narrow(reader, allow("*"), by_id)).get_object(Bucket=bucket, Key="a")
+
+
+def test_a_new_version_through_the_iam_api_keeps_the_dialect(account: Account) -> None:
+    key = minio_user(account.node, account.key, allow("s3:*", ALL))
+    text = policy(allow("s3:*", ALL), NO_DELETES[1])
+
+    account.iam.create_policy_version(PolicyArn=account.arn(f"policy/{key[0]}"), PolicyDocument=text, SetAsDefault=True)
+
+    assert writes_but_cannot_delete(account.node, key, account.bucket())
 
 
 def test_minios_allow_of_versions_does_not_bypass_a_deny_in_the_other_dialect(account: Account) -> None:
