@@ -46,6 +46,7 @@ def start_import(it: SimpleNamespace, bucket: str, *flags: str) -> None:
     it.node.cli("bucket", "import", bucket, "--from", it.remote, *flags)
 
 
+@pytest.mark.lengthy
 def test_every_kind_of_request_is_signed_as_botocore_signs_it(pair: Pair, s3: Any) -> None:
     it = pair(Amazon, ObjectLockEnabledForBucket=True)
     at = {"Bucket": it.bucket, "Key": "/a b+é//%41?&=~*/../x"}
@@ -88,7 +89,7 @@ def test_every_kind_of_request_is_signed_as_botocore_signs_it(pair: Pair, s3: An
 
 
 def test_a_target_that_rejects_uploads_fails_its_test_unless_it_is_an_origin(pair: Pair, s3: Any) -> None:
-    it = pair(Service, versioned=True)
+    it = pair(Amazon, versioned=True)
     assert target(it.node, "test", it.remote)["ok"]
     it.service.rejection = error(403, "AccessDenied")
     failed = it.node.cli("target", "test", it.remote, check=False)
@@ -158,6 +159,7 @@ def test_rejected_uploads_end_or_back_off(pair: Pair, s3: Any) -> None:
     assert stored(s3, it.remote) == {"k": b"data"}
 
 
+@pytest.mark.lengthy
 def test_gzip_objects_of_google_keep_their_stored_bytes(pair: Pair, s3: Any) -> None:
     it = pair(Google)
     objects = {"small": gzip.compress(b"text" * 1000), "large": gzip.compress(data(1, 5 * MIB), 0)}

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from brokers import PASSWORD, USER, RabbitMq
+from brokers import LOGIN, RabbitMq
 from cluster import Cluster, Node, free_port, until
 from iam_accounts import Account, allow, session_key
 from issuer import CLIENT_ID, Issuer, certificates, federated_trust, reconfigure
@@ -210,7 +210,7 @@ def test_rabbitmq_can_have_a_self_signed_certificate(cluster: Cluster, bucket: s
     node, server = cluster.nodes[0], RabbitMq(tmp_path)
     for path, name in zip(self_signed(tmp_path, LOOPBACK), ("server.pem", "server.key"), strict=True):
         path.replace(tmp_path / name)
-    target(node, "add", bucket, f"amqps://{USER}:{PASSWORD}@127.0.0.1:{server.tls_port}?queue=events")
+    target(node, "add", bucket, f"amqps://{LOGIN}127.0.0.1:{server.tls_port}?queue=events")
     with server.started():
         assert "certificate" in failure_of(node, bucket, "--ca-file", server.ca)
         assert failure_of(node, bucket, "--ca-file", tmp_path / "server.pem") == ""
