@@ -29,7 +29,7 @@ FOLDERS = ["public", "secret", USER]
 TAGS = "<Tagging><TagSet><Tag><Key>team</Key><Value>red</Value></Tag></TagSet></Tagging>"
 RETENTION = "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2099-01-01T00:00:00Z</RetainUntilDate></Retention>"
 LOCK = {"x-amz-object-lock-mode": "GOVERNANCE", "x-amz-object-lock-retain-until-date": "2099-01-01T00:00:00Z"}
-PARTS = "<CompleteMultipartUpload><Part><PartNumber>9</PartNumber><ETag>0</ETag></Part></CompleteMultipartUpload>"
+PARTS = "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>0</ETag></Part></CompleteMultipartUpload>"
 
 
 @dataclasses.dataclass(frozen=True)

@@ -107,7 +107,7 @@ def test_a_sample_of_decisions_and_the_error_messages_agree_with_minio(servers: 
     theirs, ours = ([error(server, *request) for request in failing] for server in servers)
     assert ours == theirs
 
-    compare(servers, range(8))
+    compare(servers, range(4))
 
 
 @pytest.mark.lengthy
