@@ -14,12 +14,10 @@ const PERMANENT_CODES: &[&str] = &[
     "InvalidArgument",
     "InvalidObjectName",
     "InvalidRedirectLocation",
-    "InvalidStorageClass",
     "InvalidTag",
     "InvalidURI",
     "KeyTooLongError",
     "MetadataTooLarge",
-    "NotImplemented",
     "RequestHeaderSectionTooLarge",
     "XMinioInvalidObjectName",
     "XMinioInvalidResourceName",
@@ -97,7 +95,7 @@ impl RemoteError {
     ///
     /// Outages are retryable. So is everything that an operator can correct, such as wrong
     /// credentials, a missing bucket or a full disk. Only a rejection of the object itself, such as
-    /// an unsupported key, size or feature, is permanent.
+    /// an unsupported key or size, is permanent.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
@@ -105,7 +103,7 @@ impl RemoteError {
             Self::Malformed(_) => true,
             Self::Rejected { status: 413 | 414 | 431, .. } => false,
             Self::Rejected { status, code, .. } => {
-                !matches!(*status, 400 | 501) || !PERMANENT_CODES.contains(&code.as_str())
+                *status != 400 || !PERMANENT_CODES.contains(&code.as_str())
             }
         }
     }

@@ -72,7 +72,7 @@ async fn only_a_rejection_of_the_object_is_permanent() {
         (400, "AuthorizationHeaderMalformed", true),
         (307, "TemporaryRedirect", true),
         (400, "KeyTooLongError", false),
-        (501, "NotImplemented", false),
+        (501, "NotImplemented", true),
         (400, "ExpiredToken", true),
     ] {
         let failure = client(status, &error(code)).0.delete_object("k", None).await.unwrap_err();

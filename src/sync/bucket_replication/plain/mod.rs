@@ -81,12 +81,6 @@ pub(super) enum PlainError {
 impl PlainError {
     fn is_permanent(&self) -> bool {
         match self {
-            // These rejections can concern every object, and an operator can correct their cause.
-            Self::Remote(error)
-                if matches!(error.code(), "NotImplemented" | "InvalidStorageClass") =>
-            {
-                false
-            }
             Self::Remote(error) => !error.is_retryable(),
             Self::Unreplicable(_) | Self::Incomplete(_) => true,
             Self::Source(_) | Self::Changed | Self::LaterTerm | Self::Paused(_) => false,
