@@ -297,7 +297,8 @@ impl PlainDelivery<'_> {
             .filter(|rule| rule.enabled && rule.expiration.is_some());
         change.summary.version.is_some()
             && !change.summary.kind.is_deletion()
-            && !change.summary.kind.is_creation()
+            // Expiry waits for a pending creation, but only at its own site.
+            && (!change.summary.kind.is_creation() || bucket.settings.placement.is_some())
             && rules.any(|rule| {
                 key.as_str().starts_with(rule.filter.prefix.as_deref().unwrap_or_default())
             })
