@@ -10,8 +10,6 @@ import ssl
 from collections.abc import Callable
 from typing import Any
 
-import pytest
-
 from cluster import REGION, Cluster
 from iam_accounts import FULL_ACCESS, Account, Key, allow, client, deny, policy, session_key, trust
 from kv import Kv
@@ -102,7 +100,10 @@ class Requests:
             (self.s3("PUT", "/b", LOCK), {"s3:object-lock-remaining-retention-days": "?????"}),
             (self.s3("PUT", "", body=creation), {**new_tags, "s3:LocationConstraint": REGION}),
             (self.scan, {**everywhere, **listing, "aws:SecureTransport": "false"}),
-            (self.query(self.iam.get_user), {**everywhere, "aws:ResourceTag/team": "red", "iam:ResourceTag/team": "r*"}),
+            (
+                self.query(self.iam.get_user),
+                {**everywhere, "aws:ResourceTag/team": "red", "iam:ResourceTag/team": "r*"},
+            ),
             (self.query(self.iam.tag_role, RoleName="job", Tags=tags), new_tags),
             (self.query(self.iam.attach_role_policy, RoleName="job", PolicyArn=FULL_ACCESS), {"iam:PolicyARN": "*S3*"}),
             (assume, {"sts:RoleSessionName": "run", "sts:ExternalId": "partner"}),
@@ -117,7 +118,10 @@ class Requests:
             ("/b", {"if-match": "0", "x-amz-content-sha256": hashlib.sha256().hexdigest(), "x-amz-acl": "private"}),
             ("/b", {"if-none-match": "*", "x-amz-storage-class": "STANDARD", "x-amz-website-redirect-location": "/a"}),
             ("/b", {**copy, "x-amz-metadata-directive": "COPY", "x-amz-tagging-directive": "COPY"}),
-            ("?acl", {f"x-amz-grant-{it}": grantee for it in ("full-control", "read", "read-acp", "write", "write-acp")}),
+            (
+                "?acl",
+                {f"x-amz-grant-{it}": grantee for it in ("full-control", "read", "read-acp", "write", "write-acp")},
+            ),
             ("/b", {SSE: "aws:kms", f"{SSE}-aws-kms-key-id": "none", f"{SSE}-context": context}),
             ("/b", {f"{SSE}-customer-algorithm": "AES256"}),
             ("", {"x-amz-object-ownership": "ObjectWriter"}),
@@ -169,7 +173,9 @@ def test_the_tls_version_is_that_of_the_client(new_cluster: Callable[..., Cluste
         context, host = ssl.create_default_context(cafile=node.certificate), f"localhost:{node.tls_port}"
         context.maximum_version = version
         with contextlib.closing(http.client.HTTPSConnection(host, context=context, timeout=30)) as connection:
-            connection.request("GET", f"/{bucket}", None, sign("GET", f"/{bucket}", {"host": host, **headers}, b"", key))
+            connection.request(
+                "GET", f"/{bucket}", None, sign("GET", f"/{bucket}", {"host": host, **headers}, b"", key)
+            )
             return connection.getresponse().status
 
     old, new, reported = ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3, "x-forwarded-tls-version"

@@ -11,7 +11,7 @@ use quorate_registry::settings::policy::{
     ConditionContext, ConditionKey, EvaluationStage, LOCATION_KEY, PolicyDecision, PolicyQuery,
     S3_ARN_PREFIX,
 };
-use quorate_registry::{BucketRecord, Principal, Registry};
+use quorate_registry::{BucketRecord, Principal};
 
 use super::attributes::{ConditionKeyValues, ObjectView, RequestAttributes};
 use super::caller::Caller;
@@ -121,9 +121,9 @@ impl AccountPermit {
         }
     }
 
-    fn shows_any(&self, registry: &Registry) -> bool {
+    fn shows_any(&self, buckets: impl FnOnce() -> Vec<Arc<BucketRecord>>) -> bool {
         self.test((LIST_ACTION, "*"), Detail::Nothing, Principal::is_decided_by_minio_policies)
-            && registry.buckets().iter().any(|bucket| self.shows(bucket))
+            && buckets().iter().any(|bucket| self.shows(bucket))
     }
 
     fn allows(&self, action: &str, bucket: &str, detail: Detail<'_>) -> bool {
@@ -166,7 +166,7 @@ impl AccountPermit {
 /// # Errors
 /// Returns `AccessDenied` if they do not allow the operation.
 pub(super) fn check(
-    registry: &Registry,
+    buckets: impl FnOnce() -> Vec<Arc<BucketRecord>>,
     caller: &Caller,
     operation: &Operation,
     attributes: RequestAttributes,
@@ -179,7 +179,7 @@ pub(super) fn check(
     match operation {
         Operation::ListenNotification(_) if allows(LISTEN_ACTION) => return Ok(None),
         Operation::ListBuckets(_) if allows(LIST_ACTION) => return Ok(None),
-        Operation::ListBuckets(_) if permit.shows_any(registry) => {}
+        Operation::ListBuckets(_) if permit.shows_any(buckets) => {}
         Operation::CreateBucket(_) => permit.check_creation(Detail::Unread)?,
         _ => return Err(caller.denial()),
     }

@@ -190,6 +190,11 @@ fn client_values(text: Option<&str>) -> Option<Vec<String>> {
     }
 }
 
+/// Returns the owner ID and the account number of an account.
+fn account_names(owner: &str) -> Vec<String> {
+    vec![owner.to_owned(), AccountNumber::of(owner).to_string()]
+}
+
 impl ConditionContext for ConditionKeyValues<'_> {
     fn values(&self, condition_key: &ConditionKey) -> Option<Vec<String>> {
         let RequestAttributes { request, peer, now, copy_source, .. } = self.attributes;
@@ -220,10 +225,7 @@ impl ConditionContext for ConditionKeyValues<'_> {
                 None => Vec::new(),
             }),
             ConditionKey::IsAwsService => one("false".to_owned()),
-            ConditionKey::ResourceAccount => Some(vec![
-                self.bucket_owner.to_owned(),
-                AccountNumber::of(self.bucket_owner).to_string(),
-            ]),
+            ConditionKey::ResourceAccount => Some(account_names(self.bucket_owner)),
             ConditionKey::AuthType => known_values(principal.map(|_| auth_type(request))),
             ConditionKey::SignatureVersion => {
                 known_values(principal.map(|_| signature_version(request)))
@@ -238,8 +240,7 @@ impl ConditionContext for ConditionKeyValues<'_> {
                 _ => Some(self.version.map(|id| id.to_string()).into_iter().collect()),
             },
             ConditionKey::CreatesObject => {
-                let creates = creates_object(request);
-                Some(creates.map(|creates| creates.to_string()).into_iter().collect())
+                known_values(creates_object(request).map(|it| if it { "true" } else { "false" }))
             }
             ConditionKey::Header(name) => self.header_values(name),
             ConditionKey::Parameter(name) => match self.object_view {

@@ -334,7 +334,8 @@ pub(crate) fn authorize(
     let (action, pending) = match requirement(operation) {
         Requirement::Signature if caller.owner().is_none() => return Err(Code::AccessDenied.into()),
         Requirement::Nothing | Requirement::Signature => {
-            let account = account_actions::check(registry, caller, operation, attributes)?;
+            let account =
+                account_actions::check(|| registry.buckets(), caller, operation, attributes)?;
             return Ok(Access { account, ..Access::default() });
         }
         Requirement::Permission(action) if action.needs_object() => {

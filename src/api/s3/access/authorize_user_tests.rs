@@ -38,9 +38,13 @@ fn every_operation_needs_its_own_action_from_a_user_or_a_session() {
                 Requirement::Permission(action) | Requirement::PermissionOnKeys(action) => {
                     case.allows(action, ObjectState::Found(&ObjectSettings::default()))
                 }
-                Requirement::Nothing | Requirement::Signature => {
-                    account_actions::check(&case.caller, &operation, &case.attributes).is_ok()
-                }
+                Requirement::Nothing | Requirement::Signature => account_actions::check(
+                    Vec::new,
+                    &case.caller,
+                    &operation,
+                    case.attributes.clone(),
+                )
+                .is_ok(),
             }
         };
         let name = match requirement(&operation) {
