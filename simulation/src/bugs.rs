@@ -53,6 +53,11 @@ const fn sites((name, about): Pair, first: u64, symptom: &'static str) -> Bug {
 /// The bugs that the code tests for with `has_bug`.
 pub const NAMED: &[Bug] = &[
     test(
+        ("versioning-without-copies", "A replaced home enables versioning."),
+        ("site_merge", "isolated_home_cannot_hide_a_later_write_below_a_version"),
+        "an older write is current",
+    ),
+    test(
         ("backfill-replicates-expiry", "A backfill deletes expired objects at a plain target."),
         ("site_merge", "resync_keeps_an_expired_object_in_a_plain_backup"),
         "the backup is gone",

@@ -468,3 +468,17 @@ fn losing_write_with_a_customer_key_is_saved() {
         assert_eq!(pieces.concat(), data.as_bytes());
     });
 }
+
+#[test]
+fn isolated_home_cannot_hide_a_later_write_below_a_version() {
+    with_sites(&["east", "west"], PlacementMode::Follow, async |sites, all| {
+        sites.fail_over().await;
+        let enable = S3Request::bucket(Method::PUT).query("versioning", "").bytes(VERSIONED);
+        let response = all[0].client(0).s3(BUCKET, enable).await.unwrap();
+        put(&all[0], "earlier").await;
+        put(&all[1], "later").await;
+        sites.heal().await;
+        sites.assert_everywhere("later").await;
+        assert_eq!(response.status, StatusCode::SERVICE_UNAVAILABLE);
+    });
+}

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::BucketId;
 use quorate_cluster::membership::facts::{POLICY_ACTIONS_REVISION, SITE_MERGE_REVISION};
 use quorate_cluster::tables::{Level, Outcome, TableId};
@@ -153,7 +154,21 @@ impl Registry {
         versioning: Versioning,
     ) -> Result<Arc<BucketRecord>, RegistryError> {
         let (name, id) = (bucket.name.clone(), bucket.id);
-        self.change_bucket(RegistryRequest::SetVersioning { name, id, versioning }, bucket).await
+        // An unversioned write sorts below every version, even an earlier one. No site may therefore
+        // keep accepting such writes, as it would after a failover that this site has not seen.
+        let link = self
+            .site_link()?
+            .filter(|_| !bucket.is_versioned() && !has_bug("versioning-without-copies"));
+        if let Some(link) = &link {
+            link.await_copies(bucket).await?;
+        }
+        let changed = self
+            .change_bucket(RegistryRequest::SetVersioning { name, id, versioning }, bucket)
+            .await?;
+        if let Some(link) = &link {
+            link.await_copies(&changed).await.map_err(RegistryError::with_unknown_outcome)?;
+        }
+        Ok(changed)
     }
 
     pub(super) async fn apply_versioning(

@@ -72,6 +72,14 @@ pub trait SiteLink: Send + Sync {
     /// Returns [`RegistryError::BucketNotEmpty`] if another site has data.
     async fn prepare_deletion(&self, bucket: &BucketRecord) -> Result<DeletingSite, RegistryError>;
 
+    /// Waits until every site that stores a bucket, except a failed one, has its current settings.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Unavailable`] if such a site does not confirm them.
+    async fn await_copies(&self, _bucket: &BucketRecord) -> Result<(), RegistryError> {
+        Ok(())
+    }
+
     /// Returns the name of this site.
     fn local_name(&self) -> Option<String>;
 }

@@ -330,6 +330,22 @@ impl SiteLink for SitesState {
         Ok(self.handle()?.prepare_deletion(bucket).await?)
     }
 
+    async fn await_copies(&self, bucket: &BucketRecord) -> Result<(), RegistryError> {
+        let Some(placement) = &bucket.settings.placement else { return Ok(()) };
+        let all = placement.sites().map(str::to_owned).chain(placement.dropping.iter().cloned());
+        let sites: Vec<String> = all.filter(|site| !placement.failed.contains_key(site)).collect();
+        if sites.len() < 2 {
+            return Ok(());
+        }
+        self.handle()?.await_bucket(&bucket.name, &sites).await.map_err(|error| {
+            let reason = format!(
+                "this change of bucket '{}' needs every site with a copy: {error}",
+                bucket.name
+            );
+            RegistryError::Unavailable { outcome: Outcome::None, reason }
+        })
+    }
+
     fn local_name(&self) -> Option<String> {
         self.handle().ok()?.local()
     }
