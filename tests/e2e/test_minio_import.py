@@ -138,6 +138,7 @@ mc admin group add store readers eve
 mc admin policy attach store readonly --group readers
 mc admin group add store former gus
 mc admin policy attach store readwrite --group former
+mc admin policy attach store whole --user gus
 mc admin group disable store former
 mc admin policy attach store consoleAdmin --user fay
 mc admin user svcacct add store bob --access-key inheriting --secret-key inheriting-secret

@@ -480,9 +480,27 @@ impl Account {
     /// Returns the policies of a user or a role, including those of a user's enabled groups.
     #[must_use]
     pub fn effective_policies(&self, identity: &Identity) -> Vec<IdentityPolicy> {
-        let groups = self.groups_of(identity).filter(|group| !group.is_disabled);
+        let groups: Vec<&Identity> = self.groups_of(identity).map(|group| &**group).collect();
+        let all = self.policies_of_holders(groups.iter().copied().chain([identity]));
+        if groups.iter().all(|group| !group.is_disabled) {
+            return all;
+        }
+        // MinIO denies everything to the members of a disabled group.
+        if all.iter().any(IdentityPolicy::is_minio) {
+            let deny = r#"{"Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#;
+            return vec![IdentityPolicy::from_valid(deny.to_owned())];
+        }
+        self.policies_of_holders(
+            groups.into_iter().filter(|group| !group.is_disabled).chain([identity]),
+        )
+    }
+
+    fn policies_of_holders<'a>(
+        &self,
+        holders: impl Iterator<Item = &'a Identity>,
+    ) -> Vec<IdentityPolicy> {
         let (mut policies, mut attached) = (Vec::new(), BTreeSet::new());
-        for holder in groups.map(|group| &**group).chain([identity]) {
+        for holder in holders {
             policies.extend(holder.inline.values().map(|inline| inline.document.clone()));
             attached.extend(&holder.attached);
         }
