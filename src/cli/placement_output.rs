@@ -240,8 +240,8 @@ pub(super) fn conflicts(report: &ConflictReport) -> String {
         ]);
     }
     format!(
-        "{}{}Next: read the saved objects after 'quorate key grant KEYID {} --read', and then run \
-         'quorate site conflicts --delete --force'\n",
+        "{}{}Next: read the saved objects after 'quorate key grant KEYID {} --read', with a new key \
+         whose account has no users, and then run 'quorate site conflicts --delete --force'\n",
         table.render(),
         incompleteness(report),
         first.saved_bucket

@@ -21,6 +21,7 @@ use quorate_catalog::{
     VerifiedBody, VersionId, WriteCondition,
 };
 use quorate_cluster::tables::Level;
+use quorate_registry::settings::Tags;
 use quorate_registry::{BucketRecord, CreateBucket, InvalidBucketName, OwnerId, RegistryError};
 
 use super::queries::{CONFLICTS, QUERY_TIMEOUT};
@@ -137,6 +138,7 @@ pub(super) struct SavedData {
     pub(super) length: u64,
     pub(super) headers: Vec<(String, String)>,
     pub(super) is_encrypted: bool,
+    pub(super) tags: Tags,
 }
 
 /// The data of an object as the body of a new object. Reads verify the stored checksums.
@@ -229,6 +231,7 @@ impl Placements {
             length: reader.head.size,
             is_encrypted: reader.head.encryption.is_some(),
             headers: reader.head.headers,
+            tags: reader.head.settings.tags,
         });
         self.save_conflict(
             bucket,
@@ -294,6 +297,7 @@ impl Placements {
                 object.encryption = Some(Box::new(Box::pin(encryption).await?));
             }
             object.headers = data.headers;
+            object.settings.tags = data.tags;
         }
         let put = self.catalog.put_object(&store, saved, object, WriteCondition::Always, &mut body);
         Box::pin(put).await?;

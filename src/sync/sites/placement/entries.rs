@@ -71,5 +71,10 @@ fn lost_write(
     let kind = if value.is_some() { ConflictKind::Put } else { ConflictKind::Delete };
     let value = value.unwrap_or_default();
     let (length, bytes) = (value.len() as u64, stream::iter([Ok(value)]).boxed());
-    LostWrite { time, id, kind, data: Some(SavedData { bytes, length, headers, is_encrypted }) }
+    LostWrite {
+        time,
+        id,
+        kind,
+        data: Some(SavedData { bytes, length, headers, is_encrypted, tags: <_>::default() }),
+    }
 }
