@@ -11,7 +11,7 @@ use quorate_base::types::{ExponentialBackoff, counted};
 use quorate_sync::bucket_replication::exact::ENTRIES_LEFT_OUT;
 use quorate_sync::bucket_replication::{
     CHANGES_LEFT_OUT, ReplicaComparison, ReplicaMismatch, ReplicaVerification, ReplicationMode,
-    ReplicationReport, ReplicationState, ResyncRequest, VerifyReplicasRequest,
+    ReplicationReport, ReplicationState, ResyncRequest, UNRECEIVED_WRITES, VerifyReplicasRequest,
 };
 
 use super::OutputFormat;
@@ -112,6 +112,11 @@ fn is_incomplete(error: &str) -> bool {
     error.starts_with(CHANGES_LEFT_OUT)
 }
 
+/// Returns whether an error only says that another site is silent.
+fn is_unknown(error: &str) -> bool {
+    error.ends_with(UNRECEIVED_WRITES)
+}
+
 fn describe_state(state: &ReplicationState) -> String {
     match &state.backfill {
         Some(backfill) => {
@@ -119,6 +124,7 @@ fn describe_state(state: &ReplicationState) -> String {
         }
         None if state.last_error.as_deref().is_some_and(is_left_out) => "objects only".to_owned(),
         None if state.last_error.as_deref().is_some_and(is_incomplete) => "incomplete".to_owned(),
+        None if state.last_error.as_deref().is_some_and(is_unknown) => "unknown".to_owned(),
         None if state.last_error.is_some() => "failing".to_owned(),
         None if state.rules == 0 => "disabled".to_owned(),
         None if state.caught_up => "caught up".to_owned(),
@@ -143,8 +149,10 @@ fn render_status(report: &ReplicationReport) -> String {
             format_duration(state.lag_seconds),
             describe_state(state),
         ]);
-        if let Some(note) =
-            state.last_error.as_deref().filter(|it| is_left_out(it) || is_incomplete(it))
+        if let Some(note) = state
+            .last_error
+            .as_deref()
+            .filter(|it| is_left_out(it) || is_incomplete(it) || is_unknown(it))
         {
             let _ = writeln!(notes, "{} to {}: {note}", state.bucket, state.target);
         } else if let Some(error) = &state.last_error {

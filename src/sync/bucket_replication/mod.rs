@@ -25,6 +25,6 @@ pub use rejections::{CHANGES_LEFT_OUT, describe_rejections};
 pub use replicator::Replicator;
 pub use reports::{
     ReplicaComparison, ReplicaDifference, ReplicaMismatch, ReplicaVerification, ReplicationMode,
-    ReplicationReport, ReplicationState, ResyncRequest, VerifyReplicasRequest,
+    ReplicationReport, ReplicationState, ResyncRequest, UNRECEIVED_WRITES, VerifyReplicasRequest,
 };
 pub use status::ReplicatorError;

@@ -7,6 +7,9 @@ use super::backfill::BackfillProgress;
 /// The maximum number of differences that a comparison lists. All differences are counted.
 pub(super) const LISTED_DIFFERENCES_MAX: usize = 1000;
 
+/// The end of the error with which a report names a site that has not confirmed its deliveries.
+pub const UNRECEIVED_WRITES: &str = "may have writes that this site has not received";
+
 /// The protocol with which a bucket is replicated to a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

@@ -28,6 +28,7 @@ export const isIncomplete = (error) => Boolean(error?.startsWith('some changes a
 function stateBadge({ backfill, last_error: error, rules, caught_up: isCaughtUp }) {
   if (isLeftOut(error)) return badge('objects only', 'warn');
   if (isIncomplete(error)) return badge('incomplete', 'warn');
+  if (error?.endsWith('this site has not received')) return badge('unknown', 'warn');
   if (error) return badge('failing', 'bad');
   if (backfill) return badge(`backfill: ${counted(backfill.scanned, 'version')} scanned`, 'info');
   if (!rules) return badge('disabled', undefined);

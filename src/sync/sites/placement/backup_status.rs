@@ -13,7 +13,9 @@ use quorate_registry::settings::Purpose;
 
 use super::Placements;
 use super::lag::{Reports, senders};
-use crate::bucket_replication::{ReplicationReport, Replicator, ReplicatorError};
+use crate::bucket_replication::{
+    ReplicationReport, Replicator, ReplicatorError, UNRECEIVED_WRITES,
+};
 
 /// The time after which a site counts as silent.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -89,11 +91,7 @@ impl Placements {
                     unreceived.pending += report.backlog(name, &local).pending.max(1);
                 }
                 Some((_, Ok(_))) => {}
-                _ => {
-                    unreceived.error = Some(format!(
-                        "site '{site}' may have writes that this site has not received"
-                    ))
-                }
+                _ => unreceived.error = Some(format!("site '{site}' {UNRECEIVED_WRITES}")),
             }
         }
         unreceived
