@@ -312,6 +312,7 @@ fn resync_keeps_an_expired_object_in_a_plain_backup() {
         back_up(&all[0]).await;
         put(&all[0], "kept").await;
         sites.sleep(15).await;
+        send(&all[0], S3Request::bucket(Method::DELETE).query("lifecycle", "")).await;
 
         let services = all[0].services().unwrap();
         Box::pin(services.replicator().unwrap().resync(BUCKET, &<_>::default())).await.unwrap();

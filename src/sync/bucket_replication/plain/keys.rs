@@ -17,6 +17,8 @@ use super::headers::has_source_key;
 use super::{PlainDelivery, PlainError, existing};
 
 const COLLISION: &str = "the destination would store the object under the key of another object";
+const UNKNOWN_OCCUPANT: &str = "the destination would store the object under the key of another \
+                                object; if that is an earlier replica of it, delete that replica";
 
 fn has_dot_segment(key: &str) -> bool {
     key.split(['/', '\\']).any(|segment| matches!(segment, "." | ".."))
@@ -42,6 +44,8 @@ impl PlainDelivery<'_> {
         };
         let is_deletion = self.request.change.summary.kind.is_deletion();
         match result {
+            // An earlier release did not mark its replicas, so the deleted object may remain.
+            Err(PlainError::Unreplicable(UNKNOWN_OCCUPANT)) => result,
             // The destination has no object with this key.
             Err(error) if error.is_permanent() && is_deletion => Ok(()),
             result => result,
@@ -52,10 +56,11 @@ impl PlainDelivery<'_> {
     async fn run_renamed(&self, name: &Key) -> Result<(), PlainError> {
         // The destination may have the only copy of an object that the source has deleted.
         let occupant = self.client.head_object(name.as_str(), None).await?;
-        if occupant.is_some_and(|it| !has_source_key(&it, self.request.key.as_str()))
-            || self.source_has(name).await?
-        {
+        if self.source_has(name).await? {
             return Err(PlainError::Unreplicable(COLLISION));
+        }
+        if occupant.is_some_and(|it| !has_source_key(&it, self.request.key.as_str())) {
+            return Err(PlainError::Unreplicable(UNKNOWN_OCCUPANT));
         }
         let result = self.run_rounds().await;
         // The other object may have been written and delivered in the meantime.

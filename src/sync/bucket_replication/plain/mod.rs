@@ -290,19 +290,18 @@ impl PlainDelivery<'_> {
     /// not replicated, and a client's deletion has its own change.
     fn may_have_expired(&self) -> bool {
         let DeliveryRequest { bucket, key, change, .. } = self.request;
-        let mut rules = bucket
-            .settings
-            .lifecycle
-            .iter()
-            .filter(|rule| rule.enabled && rule.expiration.is_some());
-        change.summary.version.is_some()
-            && !change.summary.kind.is_deletion()
+        let mut rules = bucket.settings.lifecycle.iter().filter(|rule| rule.expiration.is_some());
+        let is_possible = match change.summary.kind {
+            // The rule may have been removed long ago.
+            EventKind::Existing => true,
+            kind if kind.is_deletion() => false,
             // Expiry waits for a pending creation, but only at its own site.
-            && (!change.summary.kind.is_creation() || bucket.settings.placement.is_some())
-            && rules.any(|rule| {
+            kind if kind.is_creation() && bucket.settings.placement.is_none() => false,
+            _ => rules.any(|rule| {
                 key.as_str().starts_with(rule.filter.prefix.as_deref().unwrap_or_default())
-            })
-            && !has_bug("backfill-replicates-expiry")
+            }),
+        };
+        change.summary.version.is_some() && is_possible && !has_bug("backfill-replicates-expiry")
     }
 
     /// Applies a change of a version that is not the source's current object.
