@@ -16,7 +16,7 @@ use crate::admin_api::{AdminError, InputKind, Operation, endpoints};
 
 /// The plain-text endpoints that need no token: path, operation ID, summary, and the meaning
 /// of 200.
-const MONITORING: [(&str, &str, &str, &str); 4] = [
+const MONITORING: [(&str, &str, &str, &str); 6] = [
     (
         "/metrics",
         "metrics",
@@ -25,6 +25,18 @@ const MONITORING: [(&str, &str, &str, &str); 4] = [
     ),
     ("/health/live", "live", "Check that the process is running", "The process is running."),
     ("/health/ready", "ready", "Check that this node is ready", "The node serves requests."),
+    (
+        "/minio/health/live",
+        "minioLive",
+        "Check liveness at MinIO's path",
+        "The process is running.",
+    ),
+    (
+        "/minio/health/ready",
+        "minioReady",
+        "Check readiness at MinIO's path",
+        "The node serves requests.",
+    ),
     (
         "/health/cluster",
         "clusterHealth",
@@ -134,7 +146,7 @@ fn monitoring_paths() -> Value {
             "responses": { "200": text(success) },
         });
     }
-    for path in ["/health/ready", "/health/cluster"] {
+    for path in ["/health/ready", "/minio/health/ready", "/health/cluster"] {
         paths[path]["get"]["responses"]["503"] =
             text("The check failed. The body gives the reason.");
     }

@@ -30,7 +30,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("Audit log and access logs", &["audit_", "access_log_"]),
     ("Outbox", &["outbox_"]),
     ("Event notifications", &["notification_"]),
-    ("Bucket replication", &["replication_"]),
+    ("Bucket replication", &["replication_", "target_"]),
     ("Sites", &["site_"]),
     ("HTTP listeners", &["http_"]),
     ("Node and background workers", &["started_", "memory_", "worker_"]),

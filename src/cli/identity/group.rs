@@ -50,7 +50,7 @@ pub(in crate::cli) enum GroupCommand {
         #[arg(required = true, value_name = "USER")]
         users: Vec<String>,
     },
-    /// Stop applying a group's policies to its members
+    /// Stop applying a group's policies to its members. Members with MinIO policies lose all rights
     Disable {
         /// Group name
         name: String,

@@ -24,11 +24,14 @@ const isLeftOut = (error) => Boolean(error?.startsWith('key-value entries are le
 /** @param {?string} [error] */
 export const isIncomplete = (error) => Boolean(error?.startsWith('some changes are left out'));
 
+/** @param {string | null} error */
+const isUnknown = (error) => Boolean(error?.endsWith('this site has not received'));
+
 /** @param {State} state */
 function stateBadge({ backfill, last_error: error, rules, caught_up: isCaughtUp }) {
   if (isLeftOut(error)) return badge('objects only', 'warn');
   if (isIncomplete(error)) return badge('incomplete', 'warn');
-  if (error?.endsWith('this site has not received')) return badge('unknown', 'warn');
+  if (isUnknown(error)) return badge('unknown', 'warn');
   if (error) return badge('failing', 'bad');
   if (backfill) return badge(`backfill: ${counted(backfill.scanned, 'version')} scanned`, 'info');
   if (!rules) return badge('disabled', undefined);
@@ -93,7 +96,7 @@ async function status(bucket, reload) {
     { title: 'Mode', cell: (/** @type {State} */ it) => it.mode ?? NONE },
     { title: 'Pending', kind: 'number', cell: (/** @type {State} */ it) => String(it.pending) },
     { title: 'Lag', kind: 'number', cell: (/** @type {State} */ it) => span(it.lag_seconds) },
-  ], states), states.map((it) => it.last_error && note(`${it.target}${isLeftOut(it.last_error) || isIncomplete(it.last_error) ? '' : ' failed and will be retried'}: ${it.last_error}`)),
+  ], states), states.map((it) => it.last_error && note(`${it.target}${isLeftOut(it.last_error) || isIncomplete(it.last_error) || isUnknown(it.last_error) ? '' : ' failed and will be retried'}: ${it.last_error}`)),
   actions(button('Refresh', reload), button('Verify', () => verify(bucket).then(reload)), button('Resync', () => resync(bucket).then(reload))));
 }
 
