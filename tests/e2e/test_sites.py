@@ -116,7 +116,7 @@ def test_websites_and_values_are_served_through_another_site(sites):
     east.put_bucket_website(Bucket=bucket, WebsiteConfiguration=pages)
 
     eventually(lambda: get(WEBSITE_PORT, "/", f"{bucket}.web.localhost") == (200, b"index.html"), "the page is served")
-    assert get(WEBSITE_PORT, "/none", f"{bucket}.web.localhost") == (403, b"error.html")
+    assert get(WEBSITE_PORT, "/none", f"{bucket}.web.localhost") == (404, b"error.html")
     assert Kv(sites.west).put(bucket, "k", b"v").status < 300
     assert Kv(sites.east).get(bucket, "k").body == b"v"
 
