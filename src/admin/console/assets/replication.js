@@ -24,7 +24,7 @@ const isLeftOut = (error) => Boolean(error?.startsWith('key-value entries are le
 /** @param {?string} [error] */
 export const isIncomplete = (error) => Boolean(error?.startsWith('some changes are left out'));
 
-/** @param {string | null} error */
+/** @param {?string} [error] */
 const isUnknown = (error) => Boolean(error?.endsWith('this site has not received'));
 
 /** @param {State} state */
