@@ -4,6 +4,9 @@ use super::minio_statement::{Fields, MinioStatement};
 use super::statement::{Effect, PolicyKind};
 use super::{MalformedPolicy, PolicyDecision, PolicyQuery, parse_document};
 
+/// The number of IAM actions to which the `admin:` actions of one document may expand.
+const IAM_ACTIONS_MAX: usize = 200;
+
 /// The parsed statements of one document.
 #[derive(Debug)]
 pub(super) struct MinioPolicy {
@@ -14,9 +17,9 @@ pub(super) struct MinioPolicy {
 
 /// Returns the unparsed statements of a document.
 pub(super) fn statements_of(text: &str) -> Result<Vec<Fields>, MalformedPolicy> {
-    let mut statements = Vec::new();
+    let (mut statements, mut budget) = (Vec::new(), IAM_ACTIONS_MAX);
     for statement in parse_document(text, PolicyKind::Identity)?.0 {
-        statements.extend(Fields::split(statement)?);
+        statements.extend(Fields::split(statement, &mut budget)?);
     }
     Ok(statements)
 }

@@ -59,12 +59,18 @@ pub(super) struct Fields {
 impl Fields {
     /// Reads a statement, and replaces its `admin:` actions with IAM actions. These become a second
     /// statement, because MinIO does not compare resources with an admin request.
-    pub(super) fn split(json: Json) -> Result<Vec<Self>, MalformedPolicy> {
+    ///
+    /// `budget` is the number of IAM actions that the rest of the document may still produce.
+    pub(super) fn split(json: Json, budget: &mut usize) -> Result<Vec<Self>, MalformedPolicy> {
         let mut fields = Self::of(json)?;
         let mut iam = Vec::new();
         for action in fields.actions.iter().filter(|it| minio_actions::is_admin(it)) {
             let pattern = action_pattern(action)?.into_lowercase();
-            iam.extend(minio_actions::iam_actions(&pattern, fields.on_listed));
+            let actions = minio_actions::iam_actions(&pattern, fields.on_listed);
+            *budget = budget.checked_sub(actions.len().max(1)).ok_or_else(|| {
+                MalformedPolicy::new("The policy has too many admin actions; remove repeated ones")
+            })?;
+            iam.extend(actions);
         }
         fields.actions.retain(|action| !minio_actions::is_admin(action));
         if fields.is_inverted {
