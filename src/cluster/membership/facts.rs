@@ -30,7 +30,10 @@ pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
 pub const REVISION: &str = "revision";
 /// The feature revision of this release. Raise it for a feature that older members would ignore or
 /// misread.
-pub const CURRENT_REVISION: u32 = SITE_MERGE_REVISION;
+pub const CURRENT_REVISION: u32 = LARGE_NODE_REVISION;
+/// The feature revision that introduced storage media, and the indexes and messages that keep
+/// background work proportional to changes.
+pub const LARGE_NODE_REVISION: u32 = 7;
 /// The feature revision that introduced the current rules for merging changes between sites.
 pub const SITE_MERGE_REVISION: u32 = 6;
 /// The feature revision that introduced the policy actions for annotations and for the default
