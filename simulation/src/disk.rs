@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -19,7 +20,9 @@ use quorate_store::{Create, Disk, DiskFile, DiskSpace, StoreError};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::costs;
 use crate::power::{Power, Step};
+use crate::seeks::Head;
 
 /// The size of a write that is atomic even during a power failure.
 const SECTOR_BYTES: usize = 512;
@@ -43,6 +46,7 @@ struct State {
     names_unsynced: Vec<NameChange>,
     files_created: FileNumber,
     capacity: u64,
+    head: Head,
     sync_failures: u64,
     directory_sync_failures: u64,
     /// Whether file descriptors are available for opening files.
@@ -87,6 +91,7 @@ impl SimDisk {
             names_unsynced: Vec::new(),
             files_created: 0,
             capacity: UNLIMITED,
+            head: Head::default(),
             sync_failures: 0,
             directory_sync_failures: 0,
             can_open: true,
@@ -106,6 +111,7 @@ impl SimDisk {
         let mut new = next.state.lock();
         new.files_created = old.files_created;
         new.capacity = old.capacity;
+        new.head = old.head;
         new.names = old.names_synced.clone();
         let surviving = rng.random_range(0..=old.names_unsynced.len());
         for change in &old.names_unsynced[..surviving] {
@@ -134,6 +140,24 @@ impl SimDisk {
     #[must_use]
     pub fn duplicate(&self, power: Power) -> Self {
         Self { state: Arc::new(Mutex::new(self.state.lock().clone())), power }
+    }
+
+    /// Sets the duration of a seek, which delays the result of the blocking work that needs it.
+    pub fn set_seek_time(&self, seek_time: Duration) {
+        self.state.lock().head.seek_time = seek_time;
+    }
+
+    /// Drops all files from the page cache.
+    pub fn drop_cache(&self) {
+        for file in self.state.lock().files.values_mut() {
+            file.cached_from = to_u64(file.bytes.len());
+        }
+    }
+
+    /// Returns the total size of all files, in bytes.
+    #[must_use]
+    pub fn used(&self) -> u64 {
+        self.state.lock().used()
     }
 
     /// Limits the total size of all files to `bytes`.
@@ -313,6 +337,7 @@ impl Disk for SimDisk {
         if !state.can_open {
             return Err(StoreError::TooManyFiles { path: simulated_path().join(name) });
         }
+        state.head.seek();
         let number = match (state.names.get(name), create) {
             (Some(number), _) => *number,
             (None, Create::MustExist) => return Err(io_error("open", name)),
@@ -387,6 +412,7 @@ impl DiskFile for SimFile {
             usize::try_from(position).map_err(|_| io_error("write", "an out-of-range offset"))?;
         let mut bytes = buffers.concat();
         let wanted = bytes.len();
+        state.head.transfer(self.number, to_u64(position), wanted);
         self.with(&mut state, |file| {
             let overwritten = file.bytes.len().saturating_sub(position);
             bytes.truncate(free_space.saturating_add(overwritten).min(wanted));
@@ -403,6 +429,9 @@ impl DiskFile for SimFile {
         let mut state = self.disk.state.lock();
         self.disk.check_alive(&state)?;
         let end = position.saturating_add(to_u64(buffer.len()));
+        if position < self.with(&mut state, |file| file.cached_from)? {
+            state.head.transfer(self.number, position, buffer.len());
+        }
         self.with(&mut state, |file| {
             if file.unreadable.iter().any(|bad| bad.start < end && position < bad.end) {
                 return Err(io_error("read", "a bad sector"));
@@ -410,6 +439,7 @@ impl DiskFile for SimFile {
             let from = usize::try_from(position).unwrap_or(usize::MAX).min(file.bytes.len());
             let count = buffer.len().min(file.bytes.len() - from);
             buffer[..count].copy_from_slice(&file.bytes[from..from + count]);
+            costs::count(|cost| cost.file_bytes_read += to_u64(count));
             Ok(count)
         })?
     }

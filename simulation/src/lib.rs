@@ -12,12 +12,14 @@
 //!    lose. It returns only the errors that `quorate_network::net::PeerError` documents.
 
 mod aliases;
+mod seeks;
 
 pub mod body;
 pub mod bugs;
 pub mod chunks;
 pub mod clock;
 pub mod cluster;
+pub mod costs;
 pub mod coverage;
 pub mod disk;
 pub mod entropy;

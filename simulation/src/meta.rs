@@ -18,6 +18,7 @@ use quorate_store::{
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+use crate::costs;
 use crate::io_counters;
 use crate::power::{Power, Step};
 
@@ -134,7 +135,12 @@ impl MetaStore for MemMeta {
         let state = self.state.read_recursive();
         check_alive(&state, &self.power)?;
         io_counters::count(|counters| counters.rows_read += 1);
-        Ok(state.rows.get(&(family, Bytes::copy_from_slice(key))).cloned())
+        let row = state.rows.get(&(family, Bytes::copy_from_slice(key))).cloned();
+        costs::count(|cost| {
+            cost.index_seeks += 1;
+            cost.rows_read += u64::from(row.is_some());
+        });
+        Ok(row)
     }
 
     fn scan(
@@ -175,6 +181,9 @@ impl MetaStore for MemMeta {
         if step == Step::Off {
             return Err(power_off_error());
         }
+        costs::count(|cost| {
+            cost.row_bytes_written += batches.iter().map(Batch::weight).sum::<usize>() as u64;
+        });
         let operations = batches.iter().flat_map(Batch::operations);
         let undo = operations.map(|operation| apply(&mut state.rows, operation)).collect();
         state.unsynced.push(undo);
@@ -219,6 +228,7 @@ fn scan_range(
 ) {
     let mut from = Bound::Included((family, Bytes::copy_from_slice(&range.start)));
     loop {
+        costs::count(|cost| cost.index_seeks += u64::from(matches!(from, Bound::Included(_))));
         let next = rows.range((from.clone(), Bound::Unbounded)).next();
         let Some(((row_family, key), value)) = next else { return };
         let ended = range.end.as_ref().is_some_and(|end| key.as_ref() >= end.as_slice());
@@ -226,6 +236,7 @@ fn scan_range(
             return;
         }
         io_counters::count(|counters| counters.rows_read += 1);
+        costs::count(|cost| cost.rows_read += 1);
         from = match visit(key, value) {
             Visit::Stop => return,
             Visit::Seek(target) if target.as_slice() > key.as_ref() => {
@@ -238,6 +249,7 @@ fn scan_range(
 
 fn apply(rows: &mut Rows, operation: &Operation) -> (Family, Bytes, Option<Bytes>) {
     io_counters::count(|counters| counters.rows_written += 1);
+    costs::count(|cost| cost.rows_written += 1);
     match operation {
         Operation::Put { family, key, value } => {
             (*family, key.clone(), rows.insert((*family, key.clone()), value.clone()))

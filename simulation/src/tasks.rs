@@ -19,15 +19,19 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_base::env::{TaskHandle, Tasks};
 use quorate_base::types::NodeId;
+use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
 use crate::entropy::Seed;
+use crate::seeks;
 
 /// The maximum number of times that a new task yields before its first poll.
 const YIELDS_MAX: u64 = 3;
 
 std::thread_local! {
     static RUNNING: Cell<Option<NodeId>> = const { Cell::new(None) };
+    static RUNNING_TASK: Cell<&'static str> = const { Cell::new("test") };
 }
 
 /// A guard that restores the previously running node when it is dropped.
@@ -45,8 +49,23 @@ pub fn running_node() -> Option<NodeId> {
     RUNNING.get()
 }
 
+/// Returns the name of the task that this thread is polling.
+pub(crate) fn running_task() -> &'static str {
+    RUNNING_TASK.get()
+}
+
+/// Runs `work`, and attributes its costs to the task `name`.
+fn as_task<T>(name: &'static str, work: impl FnOnce() -> T) -> T {
+    let previous = RUNNING_TASK.replace(name);
+    let result = work();
+    RUNNING_TASK.set(previous);
+    result
+}
+
 #[derive(Default)]
 struct TaskTable {
+    /// Receives the end of the seeks of the latest blocking work.
+    latest_io: Option<oneshot::Receiver<Option<Instant>>>,
     /// Whether new tasks are rejected because the node crashed or the simulation ended.
     stopped: bool,
     started: u64,
@@ -152,7 +171,7 @@ impl SimTasks {
             for _ in 0..yields {
                 tokio::task::yield_now().await;
             }
-            let stepping = poll_fn(move |context| tasks.step(&mut task, context));
+            let stepping = poll_fn(move |context| as_task(name, || tasks.step(&mut task, context)));
             let ended = AssertUnwindSafe(stepping).catch_unwind().await;
             let mut table = shared.lock();
             table.running.remove(&number);
@@ -188,7 +207,22 @@ impl Tasks for SimTasks {
         })
     }
 
+    fn simulated_io(&self) -> Option<BoxFuture<'static, ()>> {
+        let seeks_end = self.table.lock().latest_io.take()?;
+        // Tokio's cooperative budget must not add yields on disks without a seek time.
+        Some(Box::pin(tokio::task::unconstrained(async {
+            if let Ok(Some(end)) = seeks_end.await {
+                tokio::time::sleep_until(end).await;
+            }
+        })))
+    }
+
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        let (caller, (sender, receiver)) = (running_task(), oneshot::channel());
+        self.table.lock().latest_io = Some(receiver);
+        let work = move || {
+            let _if_awaited = sender.send(as_task(caller, || seeks::timed(work)));
+        };
         let slow = Duration::from_millis(self.slow_millis.load(Ordering::Relaxed));
         if self.blocking_max.is_zero() && slow.is_zero() {
             if !self.stopped() {

@@ -7,6 +7,7 @@
 mod appends;
 mod catalog;
 mod cluster;
+mod costs;
 mod coverage;
 mod determinism;
 mod disks;

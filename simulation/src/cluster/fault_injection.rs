@@ -10,7 +10,9 @@ use quorate_topology::DEFAULT_SPLIT_SIZE;
 
 use super::{Cluster, Machine};
 use crate::coverage::{ArmedCrash, Coverage};
+use crate::disk::SimDisk;
 use crate::faults::{Fault, FaultTarget, Kind, MEMBERS, MULTI_DISK, SPLITS};
+use crate::mounts::SimMounts;
 use crate::tasks::running_node;
 use crate::trace::Event;
 
@@ -96,6 +98,19 @@ impl Cluster {
     /// succeed.
     pub fn leave_reserve(&self, node: NodeId) {
         self.with_machine(node, |machine| machine.segments.fill_up());
+    }
+
+    /// Returns the disks that can hold a machine's segments during this boot. The disk of the data
+    /// directory is the first.
+    #[must_use]
+    pub fn segment_disks(&self, node: NodeId) -> Vec<SimDisk> {
+        let mut disks = Vec::new();
+        self.with_machine(node, |machine| {
+            let names = (0..self.options.bays).map(SimMounts::name);
+            disks.push(machine.segments.clone());
+            disks.extend(names.filter_map(|name| machine.extra_disks.disk(&name)));
+        });
+        disks
     }
 
     /// Cuts the power of all machines simultaneously.

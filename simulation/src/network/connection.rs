@@ -198,6 +198,10 @@ impl SimNetwork {
             counters.messages += 1;
             counters.bytes_sent += bytes as u64;
         });
+        crate::costs::count(|cost| {
+            cost.messages += 1;
+            cost.bytes_sent += bytes as u64;
+        });
         let (from, to) = connection.ends(direction);
         let mut pause = self.options.retransmit;
         loop {

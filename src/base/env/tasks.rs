@@ -51,6 +51,13 @@ pub trait Tasks: Send + Sync + 'static {
     /// Runs `work`, which may block on disk I/O, outside the async threads. The simulation runs it
     /// inline.
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>);
+
+    /// Returns the wait for the simulated disks that the latest blocking work uses. Real disks need
+    /// none, because they block the work itself.
+    #[doc(hidden)]
+    fn simulated_io(&self) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
 }
 
 /// Runs `work` outside the async threads and returns its result. Returns `None` if the node is
@@ -64,5 +71,8 @@ pub async fn blocking<T: Send + 'static>(
         // The send fails only if the caller has stopped waiting.
         drop(sender.send(work()));
     }));
+    if let Some(io) = tasks.simulated_io() {
+        io.await;
+    }
     receiver.await.ok()
 }
