@@ -271,10 +271,11 @@ pub mod replication {
 pub mod blob {
     pub use quorate_blob::{
         Availability, BLOB_SERVICE, BlobError, BlobReader, BlobRepairSettings, BlobServer,
-        BlobWriteParams, BlobWriter, Blobs, CHUNK_BYTES, EXTENT_BYTES_MAX, ErasureCoding,
-        ExtentFetcher, ExtentHealth, ExtentProber, ExtentRecord, ExtentRef, ExtentRegistrar,
-        ExtentRow, ExtentState, ExtentWriteHook, FetchStats, InlineSpaceGuard, ObjectName, Origin,
-        Reference, RoutedExtent, STALL_MAX, Share, StrandedExtent, extent_of, extent_row,
+        BlobWriter, Blobs, CHUNK_BYTES, EXTENT_BYTES_MAX, ErasureCoding,
+        ExportedWriteParams as BlobWriteParams, ExtentFetcher, ExtentHealth, ExtentProber,
+        ExtentRecord, ExtentRef, ExtentRegistrar, ExtentRow, ExtentState, ExtentWriteHook,
+        FetchStats, InlineSpaceGuard, ObjectName, Origin, Reference, RoutedExtent, STALL_MAX,
+        Share, StrandedExtent, extent_of, extent_row,
     };
 
     #[doc(hidden)]

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Crc32c, Format};
-use quorate_base::types::{Code, ExtentId, NodeId};
+use quorate_base::types::{Code, ExtentId, Medium, NodeId};
 use quorate_cluster::tables::{Level, RowKey, TableId};
 
 /// Chunk size in bytes. A chunk is the unit of checksums, disk records and transfer buffers.
@@ -161,6 +161,8 @@ pub struct BlobWriteParams {
     /// The erasure code to use instead of replication. A body that does not fill one stripe is
     /// still replicated.
     pub code: Option<Code>,
+    /// The kind of disk that the replicas should use.
+    pub medium: Medium,
 }
 
 /// Returns the row key of an extent with the routing key `routing`.

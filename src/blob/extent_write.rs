@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use quorate_base::codec::{Crc32c, encode_format};
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
-use quorate_base::types::{Code, ExtentId, FailureCause, NodeId};
+use quorate_base::types::{Code, ExtentId, FailureCause, Medium, NodeId};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{Level, ReplicaPlan, ReplicationError};
 use quorate_network::net::SILENCE_POLL_INTERVAL;
@@ -78,7 +78,8 @@ impl ExtentWrite {
     ) -> Result<Self, BlobError> {
         let coded = code.filter(|code| context.fits_target(*code)).map(|code| {
             // Fragments never go to fallback nodes, because a missing fragment can be rebuilt.
-            let placement = Placement::new(context, code.fragments(), Level::Strict)?;
+            let placement =
+                Placement::new(context, code.fragments(), Level::Strict, params.medium)?;
             let zone_load = context.coordinator.layout()?.zone_load(placement.plan.partition, code);
             let quorums = (
                 fragment_write_quorum(code, params.level),
@@ -96,7 +97,7 @@ impl ExtentWrite {
             match coded.transpose()?.flatten() {
                 Some(coded) => coded,
                 None => {
-                    let placement = Placement::new(context, params.n, params.level)?;
+                    let placement = Placement::new(context, params.n, params.level, params.medium)?;
                     let needed = placement.plan.writes();
                     (placement, (needed, needed), None)
                 }
@@ -380,11 +381,16 @@ pub(super) struct Placement {
 impl Placement {
     /// Generates an id whose `n` replicas all appear to be up or, failing that, the id with the
     /// fewest replicas down.
-    pub(super) fn new(context: &BlobContext, n: usize, level: Level) -> Result<Self, BlobError> {
+    pub(super) fn new(
+        context: &BlobContext,
+        n: usize,
+        level: Level,
+        medium: Medium,
+    ) -> Result<Self, BlobError> {
         let entropy = &context.coordinator.context().entropy;
         let mut best: Option<Self> = None;
         for _ in 0..ID_ATTEMPTS_MAX {
-            let id = ExtentId::from_bytes(entropy.next_id());
+            let id = medium.extent_id(entropy.next_id());
             let plan = context.plan_at(id.as_bytes(), n, level)?;
             let down = plan.owners.iter().filter(|&&replica| is_down(context, replica)).count();
             if best.as_ref().is_none_or(|best| down < best.down) {

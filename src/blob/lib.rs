@@ -45,6 +45,7 @@ mod context;
 mod disk_recovery;
 mod erasure;
 mod error;
+mod exported_params;
 mod extent;
 mod extent_row;
 mod extent_write;
@@ -75,6 +76,7 @@ mod writer;
 pub use availability::{Availability, ExtentHealth};
 pub use erasure::fragment_write_quorum;
 pub use error::BlobError;
+pub use exported_params::ExportedWriteParams;
 pub use extent::{
     BlobWriteParams, CHUNK_BYTES, EXTENT_BYTES_MAX, ErasureCoding, ExtentRecord, ExtentRef,
     ObjectName, Origin, extent_of, extent_row,

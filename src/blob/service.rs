@@ -172,8 +172,8 @@ impl Blobs {
 
     /// Starts writing a body of unknown length.
     #[must_use]
-    pub fn writer(&self, params: BlobWriteParams) -> BlobWriter {
-        BlobWriter::new(&self.inner.context, &self.inner.reader, params)
+    pub fn writer(&self, params: impl Into<BlobWriteParams>) -> BlobWriter {
+        BlobWriter::new(&self.inner.context, &self.inner.reader, params.into())
     }
 
     /// Writes a small body in one message to each replica, as an extent whose own id selects its
@@ -183,11 +183,11 @@ impl Blobs {
     /// Returns an error if fewer replicas stored the body than the consistency level requires.
     pub async fn put_small(
         &self,
-        params: BlobWriteParams,
+        params: impl Into<BlobWriteParams>,
         body: Bytes,
     ) -> Result<ExtentRef, BlobError> {
         let Components { context, late_bodies, .. } = &*self.inner;
-        put_small_body(context, late_bodies, PlaceBy::ExtentId, params, body).await
+        put_small_body(context, late_bodies, PlaceBy::ExtentId, params.into(), body).await
     }
 
     /// Writes a small body to the replicas of its object record, as earlier releases did.
@@ -196,11 +196,11 @@ impl Blobs {
     /// Returns an error if fewer replicas stored the body than the consistency level requires.
     pub async fn put_attached(
         &self,
-        params: BlobWriteParams,
+        params: impl Into<BlobWriteParams>,
         body: Bytes,
     ) -> Result<ExtentRef, BlobError> {
         let Components { context, late_bodies, .. } = &*self.inner;
-        put_small_body(context, late_bodies, PlaceBy::Object, params, body).await
+        put_small_body(context, late_bodies, PlaceBy::Object, params.into(), body).await
     }
 
     /// Permanently marks an extent as deleted by writing a tombstone to `row`. `object` is the

@@ -105,12 +105,13 @@ pub(super) async fn put_small_body(
 ) -> Result<ExtentRef, BlobError> {
     let (id, routing, plan) = match place_by {
         PlaceBy::ExtentId => {
-            let Placement { id, plan, .. } = Placement::new(context, params.n, params.level)?;
+            let Placement { id, plan, .. } =
+                Placement::new(context, params.n, params.level, params.medium)?;
             (id, Bytes::copy_from_slice(id.as_bytes()), plan)
         }
         PlaceBy::Object => {
             let plan = context.plan_at(&params.object.routing, params.n, params.level)?;
-            let id = ExtentId::from_bytes(context.coordinator.context().entropy.next_id());
+            let id = params.medium.extent_id(context.coordinator.context().entropy.next_id());
             (id, params.object.routing.clone(), plan)
         }
     };

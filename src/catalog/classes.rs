@@ -16,6 +16,8 @@ use quorate_base::types::{Code, ParseCodeError};
 use quorate_cluster::membership::{Gossip, Liveness, PeerState, facts};
 use quorate_registry::settings::StorageClass;
 
+use super::class_media::{ClassMedia, MediaAgreement};
+
 /// The redundancy scheme of stored objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RedundancyScheme {
@@ -74,6 +76,7 @@ impl ClassSettings {
 pub(super) struct Agreement {
     pub(super) agreed: ClassSettings,
     pub(super) disputed: BTreeSet<StorageClass>,
+    pub(super) media: MediaAgreement,
 }
 
 impl Agreement {
@@ -144,7 +147,10 @@ impl StorageClasses {
             let peers = self.gossip.peers();
             let members: Vec<_> =
                 peers.iter().filter(is_voting).map(ClassSettings::from_peer).collect();
-            *cached = (Some(changes), Arc::new(Agreement::of(&members)));
+            let media: Vec<_> = peers.iter().filter(is_voting).map(ClassMedia::from_peer).collect();
+            let agreement =
+                Agreement { media: MediaAgreement::of(&media), ..Agreement::of(&members) };
+            *cached = (Some(changes), Arc::new(agreement));
         }
         Arc::clone(&cached.1)
     }

@@ -5,10 +5,11 @@
 use std::collections::BTreeMap;
 
 use quorate_base::ring::FragmentPlacement;
-use quorate_base::types::Code;
+use quorate_base::types::{Code, Medium};
 use quorate_blob::{CHUNK_BYTES, ExtentRef};
 use quorate_registry::settings::StorageClass;
 
+use super::class_media::ClassMedia;
 use super::classes::{ClassSettings, RedundancyScheme};
 
 /// The default codes of cold classes, in order of preference.
@@ -44,7 +45,7 @@ pub(super) enum Mismatch {
     /// The extent would not survive the loss of a zone, and is not rewritten until the
     /// configuration is corrected.
     UnsafeAsConfigured,
-    /// The extent is safe, but its class now uses a different form.
+    /// The extent is safe, but its class now uses a different form or medium.
     Outdated,
     /// The extent would not survive the loss of a zone.
     ZoneUnsafe,
@@ -58,12 +59,19 @@ pub(super) struct ExtentForm {
     pub(super) code: Option<Code>,
     /// The number of chunks, capped at the maximum number of data fragments of any code.
     chunks: u64,
+    pub(super) medium: Medium,
 }
 
 impl ExtentForm {
     pub(super) fn of(extent: &ExtentRef) -> Self {
         let chunks = extent.length.div_ceil(CHUNK_BYTES as u64).min(u64::from(Code::DATA_MAX));
-        Self { code: extent.code, chunks }
+        Self { code: extent.code, chunks, medium: Medium::of(extent.id) }
+    }
+
+    /// Returns the form of a small body. It is replicated in every class, so only its medium can
+    /// differ from the policy.
+    pub(super) const fn small(medium: Medium) -> Self {
+        Self { code: None, chunks: 0, medium }
     }
 
     /// Returns the form of one of a body's `count` extents. In a body with several extents, a short
@@ -71,7 +79,7 @@ impl ExtentForm {
     pub(super) fn in_body(extent: &ExtentRef, count: usize) -> Self {
         match count {
             0 | 1 => Self::of(extent),
-            _ => Self { code: extent.code, chunks: u64::from(Code::DATA_MAX) },
+            _ => Self { chunks: u64::from(Code::DATA_MAX), ..Self::of(extent) },
         }
     }
 }
@@ -102,6 +110,7 @@ pub(super) struct EncodingPolicy {
     placement: FragmentPlacement,
     replicas: usize,
     rules: BTreeMap<StorageClass, ClassRule>,
+    media: ClassMedia,
 }
 
 impl EncodingPolicy {
@@ -129,7 +138,22 @@ impl EncodingPolicy {
             (class, ClassRule { code, scope })
         };
         let rules = StorageClass::ALL.into_iter().map(rule).collect();
-        Self { placement: placement.clone(), replicas, rules }
+        Self { placement: placement.clone(), replicas, rules, media: ClassMedia::default() }
+    }
+
+    /// Also requires the extents of each class in `media` to be on its medium.
+    pub(super) fn with_media(self, media: &ClassMedia) -> Self {
+        Self { media: media.clone(), ..self }
+    }
+
+    /// Returns the medium to which the extents of `class` are moved, or `None` if they stay.
+    pub(super) fn medium(&self, class: StorageClass) -> Option<Medium> {
+        self.media.0.get(&class).copied()
+    }
+
+    /// Returns whether the extents of any class are moved between media.
+    pub(super) fn has_media(&self) -> bool {
+        !self.media.0.is_empty()
     }
 
     /// Returns the code to which long extents of `class` are re-encoded.
@@ -170,7 +194,11 @@ impl EncodingPolicy {
 
     /// Returns whether a long extent with `code` matches `class`.
     pub(super) fn accepts(&self, class: StorageClass, code: Code) -> bool {
-        let form = ExtentForm { code: Some(code), chunks: u64::from(Code::DATA_MAX) };
+        let form = ExtentForm {
+            code: Some(code),
+            chunks: u64::from(Code::DATA_MAX),
+            medium: self.media.of(class),
+        };
         self.classify(class, form).is_none()
     }
 
@@ -182,6 +210,7 @@ impl EncodingPolicy {
             (Some(code), _) if !self.fits(code) => Some(Mismatch::TooWide),
             (_, ReencodeScope::TooWideOnly) => is_unsafe.then_some(Mismatch::UnsafeAsConfigured),
             _ if is_unsafe => Some(Mismatch::ZoneUnsafe),
+            _ if self.medium(class).is_some_and(|it| it != form.medium) => Some(Mismatch::Outdated),
             (Some(code), ReencodeScope::Suitable) if code.parity() + 1 >= self.replicas => None,
             // The only part of a multipart upload is erasure-coded even if it is short.
             (Some(code), _) if Some(code) == self.code(class) => None,
@@ -194,7 +223,7 @@ impl EncodingPolicy {
 mod tests {
     use super::{ClassSettings, EncodingPolicy, ExtentForm, Mismatch, default_code};
     use quorate_base::ring::{Capacity, FragmentPlacement, Layout, Member, PartitionCount};
-    use quorate_base::types::{ClusterId, NodeId, Zone};
+    use quorate_base::types::{ClusterId, Medium, NodeId, Zone};
     use quorate_registry::settings::StorageClass::{Standard, StandardIa};
 
     /// Returns the placement of an initial layout whose zones have these numbers of nodes.
@@ -219,7 +248,7 @@ mod tests {
     }
 
     fn long(code: &str) -> ExtentForm {
-        ExtentForm { code: code.parse().ok(), chunks: 16 }
+        ExtentForm { code: code.parse().ok(), chunks: 16, medium: Medium::Regular }
     }
 
     #[test]
@@ -264,7 +293,13 @@ mod tests {
 
         assert_eq!(default.classify(StandardIa, long("4+2")), None);
         assert_eq!(default.classify(StandardIa, long("copies")), Some(Mismatch::Outdated));
-        assert_eq!(default.classify(StandardIa, ExtentForm { code: None, chunks: 5 }), None);
+        assert_eq!(
+            default.classify(
+                StandardIa,
+                ExtentForm { code: None, chunks: 5, medium: Medium::Regular }
+            ),
+            None
+        );
         assert_eq!(default.classify(StandardIa, long("7+2")), Some(Mismatch::ZoneUnsafe));
         assert_eq!(default.classify(StandardIa, long("8+4")), Some(Mismatch::TooWide));
         assert_eq!(default.classify(Standard, long("4+2")), Some(Mismatch::Outdated));

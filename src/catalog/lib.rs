@@ -19,6 +19,7 @@ mod body;
 mod change_recorder;
 mod change_stamper;
 mod checksum;
+mod class_media;
 mod classes;
 mod compat;
 mod condition;
@@ -74,6 +75,7 @@ mod write_hook;
 
 pub use body::{BodyError, BodyMd5, BodySource, VerifiedBody, is_small_body};
 pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
+pub use class_media::ClassMedia;
 pub use classes::{ClassFault, ClassSettings, RedundancyScheme, StorageClasses};
 pub use condition::{ExpectedAttributes, WriteCondition};
 pub use contents::BucketContents;

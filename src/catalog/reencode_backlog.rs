@@ -4,12 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use quorate_base::ring::{LayoutVersion, ShardSegment};
-use quorate_base::types::{BucketId, ByteCount, Code};
+use quorate_base::types::{BucketId, ByteCount, Code, Medium};
 use quorate_registry::bucket_of;
 use quorate_registry::settings::{StorageAmount, StorageClass};
 
@@ -77,6 +78,8 @@ pub(super) struct ReencodeBacklog {
     /// The value of `store.attached_max`. It is unset until the catalog exists, because the write
     /// hook is created first.
     pub(super) small_body_max: OnceLock<ByteCount>,
+    /// Whether storage classes select media, so that even a small body can differ from its class.
+    pub(super) has_media: AtomicBool,
     /// The forms written to each index shard since the job last collected them.
     pub(super) written: Mutex<BTreeMap<Bytes, BTreeSet<WrittenForm>>>,
     /// The segments that this node is responsible for.
@@ -87,8 +90,14 @@ pub(super) struct ReencodeBacklog {
 
 impl ReencodeBacklog {
     /// Records an object that was written to `shard`. Small objects are never erasure-coded, so
-    /// they skip the lock.
+    /// they skip the lock unless classes select media.
     pub(super) fn record_object(&self, shard: &Bytes, object: &StoredObject) {
+        if self.has_media.load(Ordering::Relaxed)
+            && let BodyLocation::Extents(extents) | BodyLocation::Manifest(extents) = &object.body
+        {
+            let forms = extents.iter().map(|extent| ExtentForm::small(Medium::of(extent.id)));
+            self.record(shard, forms.map(|form| WrittenForm::Extent(object.class, form)));
+        }
         if self.small_body_max.get().is_some_and(|max| object.has_small_body(*max)) {
             return;
         }

@@ -9,6 +9,7 @@ mod bytecount;
 mod erasure_code;
 mod id;
 mod key;
+mod medium;
 mod naming;
 mod network;
 mod plural;
@@ -22,6 +23,7 @@ pub use bytecount::{ByteCount, ParseByteCountError};
 pub use erasure_code::{Code, ParseCodeError};
 pub use id::{BucketId, ClusterId, DiskId, ExtentId, NodeId, OperationId, ParseIdError, UploadId};
 pub use key::{InvalidKey, KEY_BYTES_MAX, Key};
+pub use medium::Medium;
 pub use naming::name_of;
 pub use naming::with_causes;
 #[doc(hidden)]

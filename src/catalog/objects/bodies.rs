@@ -16,7 +16,7 @@ use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Crc32c, encode_message};
 use quorate_base::ring::Layout;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, Medium};
 use quorate_blob::{BlobWriteParams, BlobWriter, ExtentRef};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageClass;
@@ -102,11 +102,12 @@ pub(crate) fn extent_write_params(
         n: usize::from(bucket.n),
         level: bucket.level,
         code: None,
+        medium: Medium::Regular,
     }
 }
 
 impl Catalog {
-    /// Returns the parameters of [`extent_write_params`] with the erasure code of `class`.
+    /// Returns the parameters of [`extent_write_params`] with the code and medium of `class`.
     ///
     /// # Errors
     /// Returns [`CatalogError::Class`] if the cluster has too few nodes for the class.
@@ -118,7 +119,8 @@ impl Catalog {
         started_at: HybridTime,
     ) -> Result<BlobWriteParams, CatalogError> {
         let code = self.code_of(class, bucket)?;
-        Ok(BlobWriteParams { code, ..extent_write_params(bucket, key, started_at) })
+        let medium = self.medium_of(class);
+        Ok(BlobWriteParams { code, medium, ..extent_write_params(bucket, key, started_at) })
     }
 
     fn body_cipher(&self, encryption: Option<Box<Encryption>>) -> Result<BodyCipher, CatalogError> {
@@ -256,8 +258,10 @@ impl Catalog {
         }
         let nodes = self.coordinator.layout()?.target().storage_nodes();
         let code = manifest_code(&extents, |code| code.fragments() <= nodes);
+        // A manifest is on fast disks only if all its extents are.
+        let medium = extents.iter().map(|extent| Medium::of(extent.id)).max().unwrap_or_default();
         let mut writer =
-            self.blobs.writer(BlobWriteParams { code, ..params }).coding_short_extents();
+            self.blobs.writer(BlobWriteParams { code, medium, ..params }).coding_short_extents();
         writer.push(encode_message(&extents)?.into()).await?;
         Ok(BodyLocation::Manifest(writer.finish().await?))
     }

@@ -1,5 +1,5 @@
-//! Selection of the erasure code for a storage class, and registration of each code with the bucket
-//! before its first use.
+//! Selection of the erasure code and the medium for a storage class, and registration of each code
+//! with the bucket before its first use.
 
 use crate::classes::{ClassFault, RedundancyScheme};
 use crate::encoding_policy::{EncodingPolicy, default_code};
@@ -7,7 +7,7 @@ use crate::error::CatalogError;
 use crate::service::Catalog;
 use quorate_base::env::log;
 use quorate_base::ring::{FragmentPlacement, Layout};
-use quorate_base::types::Code;
+use quorate_base::types::{Code, Medium};
 use quorate_blob::{BlobWriteParams, ObjectName};
 use quorate_registry::settings::{SettingsChange, StorageClass};
 use quorate_registry::{BucketRecord, bucket_of};
@@ -75,6 +75,22 @@ impl Catalog {
         }
     }
 
+    /// Returns the medium for new extents of `class`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn medium_of(&self, class: StorageClass) -> Medium {
+        let Ok(layout) = self.coordinator.layout() else { return Medium::Regular };
+        self.classes.agreement(&layout).media.agreed.of(class)
+    }
+
+    /// Returns the classes that the live members assign to different media.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn disputed_media(&self) -> Vec<StorageClass> {
+        let Ok(layout) = self.coordinator.layout() else { return Vec::new() };
+        self.classes.agreement(&layout).media.disputed.iter().copied().collect()
+    }
+
     /// Returns the storage class misconfigurations that an operator should correct.
     #[must_use]
     pub fn class_faults(&self) -> Vec<ClassFault> {
@@ -117,5 +133,6 @@ impl Catalog {
         let agreement = self.classes.agreement(layout);
         let is_disputed = |class| agreement.disputed.contains(&class);
         EncodingPolicy::new(placement, usize::from(bucket.n), &agreement.agreed, is_disputed)
+            .with_media(&agreement.media.agreed)
     }
 }

@@ -1,6 +1,6 @@
 //! Transition of an object to another storage class. The data is rewritten with the replication or
-//! erasure code of the new class. The record is then updated to reference the new data. The ETag,
-//! dates, versions, locks and tags do not change.
+//! erasure code of the new class, and on its medium. The record is then updated to reference the new
+//! data. The ETag, dates, versions, locks and tags do not change.
 //!
 //! Data is copied in its stored form, so encrypted objects need no key. Extents move in batches,
 //! each with its own record update, so finished work is not repeated however large the object is.
@@ -31,7 +31,7 @@ use crate::service::Catalog;
 use crate::versions::ListedVersion;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::{UnixMillis, deadline_in, probe};
-use quorate_base::types::{Code, Key};
+use quorate_base::types::{Code, ExponentialBackoff, Key, Medium};
 use quorate_blob::{BlobWriteParams, CHUNK_BYTES, ExtentRef, Share};
 use quorate_cluster::tables::{Outcome, ReadDetail};
 use quorate_registry::BucketRecord;
@@ -46,6 +46,10 @@ const BATCH_TIME_MAX: Duration = Duration::from_secs(60);
 const SHARE_TIMEOUT: Duration = Duration::from_secs(30);
 const SHARE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The first polling interval for a replicated extent. Small bodies are copied one by one, so the
+/// full interval would dominate their cost.
+const REPLICA_POLL_INTERVAL: Duration = Duration::from_millis(5);
+
 /// The object version whose body is replaced.
 #[derive(Clone, Copy)]
 pub(crate) struct VersionTarget<'a> {
@@ -54,11 +58,17 @@ pub(crate) struct VersionTarget<'a> {
     pub(crate) version: Option<VersionId>,
 }
 
-/// Returns whether one of a body's `count` extents must be rewritten for a class that uses `code`. A
-/// body that is shorter than one stripe is not erasure-coded.
-fn needs_rewrite(extent: &ExtentRef, count: usize, code: Option<Code>) -> bool {
+/// Returns the erasure code of the copy of one of a body's `count` extents, in a class that uses
+/// `code`. A body that is shorter than one stripe does not become erasure-coded.
+fn code_of_copy(extent: &ExtentRef, count: usize, code: Option<Code>) -> Option<Code> {
     let is_long = |code: Code| extent.length.div_ceil(CHUNK_BYTES as u64) >= code.data() as u64;
-    extent.code != code && (count > 1 || code.is_none_or(is_long))
+    code.filter(|code| count > 1 || is_long(*code) || extent.code == Some(*code))
+}
+
+/// Returns whether one of a body's `count` extents lacks the code or the medium of `params`.
+fn needs_rewrite(extent: &ExtentRef, count: usize, params: &BlobWriteParams) -> bool {
+    let can_have_code = code_of_copy(extent, count, params.code) == params.code;
+    Medium::of(extent.id) != params.medium || (can_have_code && extent.code != params.code)
 }
 
 fn unavailable_error(reason: &str) -> CatalogError {
@@ -81,7 +91,6 @@ impl Catalog {
         listed: &ListedVersion,
         class: StorageClass,
     ) -> Result<(), CatalogError> {
-        let code = self.code_of(class, bucket)?;
         let key = &listed.head.key;
         let version = bucket.is_versioned().then_some(listed.id);
         let target = VersionTarget { bucket, key, version };
@@ -98,16 +107,18 @@ impl Catalog {
             // Take the start time before storing any data, because replicas use it to reject
             // records whose data may have been garbage collected.
             let started_at = self.coordinator.context().start_time();
-            let params = self.extent_write_params_for_class(class, bucket, key, started_at)?;
-            // The packer and the re-encoder move small and packed bodies after the class changed.
-            let stays = found.object.has_small_body(self.limits.attached_max)
-                || matches!(found.object.body, BodyLocation::Packed(_));
-            let mut extents = match stays {
-                true => Vec::new(),
-                false => self.extents_of(bucket, &found.object.body).await?,
+            let mut params = self.extent_write_params_for_class(class, bucket, key, started_at)?;
+            if found.object.has_small_body(self.limits.attached_max) {
+                // Only the packer erasure-codes small bodies, so they change only their medium here.
+                params.code = None;
+            }
+            let mut extents = match &found.object.body {
+                // The packer and the re-encoder move these bodies after the class has changed.
+                BodyLocation::Attached(_) | BodyLocation::Packed(_) => Vec::new(),
+                body => self.extents_of(bucket, body).await?,
             };
-            let moved = self.rewrite_batch(&params, &mut extents, code).await?;
-            let is_last = !extents.iter().any(|extent| needs_rewrite(extent, extents.len(), code));
+            let moved = self.rewrite_batch(&params, &mut extents).await?;
+            let is_last = !extents.iter().any(|it| needs_rewrite(it, extents.len(), &params));
             let body = match moved {
                 true => self.body_location(params, extents).await?,
                 false => found.object.body.clone(),
@@ -129,25 +140,26 @@ impl Catalog {
         }
     }
 
-    /// Rewrites the extents that need `code` until the batch time is up. Returns whether any extent
-    /// was rewritten.
+    /// Rewrites the extents that differ from `params` until the batch time is up. Returns whether
+    /// any extent was rewritten.
     async fn rewrite_batch(
         &self,
         params: &BlobWriteParams,
         extents: &mut [ExtentRef],
-        code: Option<Code>,
     ) -> Result<bool, CatalogError> {
         let clock = Arc::clone(&self.coordinator.context().clock);
         let deadline = deadline_in(&*clock, BATCH_TIME_MAX);
         let (count, mut moved) = (extents.len(), false);
         for extent in extents {
-            if !needs_rewrite(extent, count, code) {
+            if !needs_rewrite(extent, count, params) {
                 continue;
             }
             if moved && clock.monotonic() >= deadline {
                 break;
             }
-            let copy = self.copy_extent(params.clone(), *extent).await?;
+            let code = code_of_copy(extent, count, params.code);
+            let copy =
+                self.copy_extent(BlobWriteParams { code, ..params.clone() }, *extent).await?;
             if copy.code != code {
                 self.blobs.discard(vec![copy], params);
                 return Err(unavailable_error("too many of the required nodes are down"));
@@ -199,6 +211,8 @@ impl Catalog {
         let clock = &self.coordinator.context().clock;
         let deadline = deadline_in(&**clock, SHARE_TIMEOUT);
         let routing = Bytes::copy_from_slice(extent.id.as_bytes());
+        let first = if extent.code.is_some() { SHARE_POLL_INTERVAL } else { REPLICA_POLL_INTERVAL };
+        let mut polls = 0;
         loop {
             let shares = self.blobs.prober().shares(extent, &routing, n).await?;
             let layout = self.coordinator.layout()?;
@@ -210,7 +224,8 @@ impl Catalog {
             if clock.monotonic() >= deadline {
                 return Err(unavailable_error("a replica has not yet stored its share"));
             }
-            clock.sleep(SHARE_POLL_INTERVAL).await;
+            clock.sleep(ExponentialBackoff::new(first, SHARE_POLL_INTERVAL).delay(polls)).await;
+            polls += 1;
         }
     }
 

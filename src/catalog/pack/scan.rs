@@ -14,7 +14,7 @@ use crate::pack_state::{PackSettings, PackingStatus};
 use crate::rows::BodyLocation;
 use crate::service::Catalog;
 use quorate_base::ring::{Layout, ShardSegment};
-use quorate_base::types::{BucketId, Code};
+use quorate_base::types::{BucketId, Code, Medium};
 use quorate_cluster::tables::{LocalRow, ReplicaSet, RowKey, TableId};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{StorageAmount, StorageClass};
@@ -37,7 +37,7 @@ pub(super) struct BucketScan {
     pub(super) cursor: Option<(TableId, Bytes)>,
     /// The segment to which the open batches belong.
     segment: Option<ShardSegment>,
-    open: BTreeMap<Code, Batch>,
+    open: BTreeMap<(Code, Medium), Batch>,
     /// The packs that the last page completed.
     pub(super) planned: VecDeque<PlannedPack>,
     pub(super) status: PackingStatus,
@@ -64,7 +64,7 @@ impl BucketScan {
 
     fn close_segment(&mut self) {
         let Some(segment) = self.segment.take() else { return };
-        for (code, mut batch) in std::mem::take(&mut self.open) {
+        for ((code, _), mut batch) in std::mem::take(&mut self.open) {
             if let Some(members) = batch.take_pack(code) {
                 self.planned.push_back(PlannedPack {
                     shard: segment.routing.clone(),
@@ -78,7 +78,7 @@ impl BucketScan {
     fn add(
         &mut self,
         (layout, shard): (&Layout, &Bytes),
-        code: Code,
+        (code, medium): (Code, Medium),
         member: PackMember,
         settings: &PackSettings,
     ) {
@@ -87,7 +87,8 @@ impl BucketScan {
             self.close_segment();
             self.segment = Some(layout.segment_of_key(shard, key));
         }
-        if let Some(members) = self.open.entry(code).or_default().push(member, code, settings.size)
+        if let Some(members) =
+            self.open.entry((code, medium)).or_default().push(member, code, settings.size)
         {
             self.planned.push_back(PlannedPack { shard: shard.clone(), code, members });
         }
@@ -137,7 +138,12 @@ impl Catalog {
             };
             scan.status.pending += StorageAmount::one(member.length());
             if Duration::from_millis(now.saturating_sub(written.millis())) >= settings.age {
-                scan.add((&layout, &row.routing), code, member, settings);
+                scan.add(
+                    (&layout, &row.routing),
+                    (code, self.medium_of(member.class)),
+                    member,
+                    settings,
+                );
             }
         }
         scan.cursor = page.next.map(|from| (table, from));

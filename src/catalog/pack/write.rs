@@ -14,7 +14,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::probe;
 use quorate_base::ring::Layout;
-use quorate_base::types::{ByteCount, Code, NodeId};
+use quorate_base::types::{ByteCount, Code, Medium, NodeId};
 use quorate_blob::{BlobWriteParams, ExtentRef};
 use quorate_cluster::membership::{Liveness, facts};
 use quorate_cluster::tables::{Level, Outcome, Repair, ReplicationError};
@@ -106,11 +106,14 @@ impl Catalog {
             bodies.extend(join_all(loads).await.into_iter().flatten());
             self.yield_to_clients().await;
         }
+        // A pack never mixes media, even if a class has changed its medium since the scan.
+        let medium = members.first().map(|it| self.medium_of(it.class)).unwrap_or_default();
+        bodies.retain(|(member, _)| self.medium_of(member.class) == medium);
         bodies.truncate(efficient_prefix(code, bodies.iter().map(|(member, _)| member)));
         if bodies.is_empty() {
             return Ok(StorageAmount::default());
         }
-        Box::pin(self.write_pack(bucket, (shard, code), bodies)).await
+        Box::pin(self.write_pack(bucket, (shard, code, medium), bodies)).await
     }
 
     /// Moves live members out of a pack. `code_of` returns the code of the new pack for a storage
@@ -126,15 +129,18 @@ impl Catalog {
         let may_pack = bucket.level == Level::Strong
             && self.coordinator.member_below(facts::SCALING_REVISION)?.is_none();
         let (bodies, failure) = self.load_from_pack(pack, members).await;
-        let mut by_code: BTreeMap<Option<Code>, Vec<LoadedBody>> = BTreeMap::new();
+        let mut by_form: BTreeMap<(Option<Code>, Medium), Vec<LoadedBody>> = BTreeMap::new();
         for body in bodies {
-            by_code.entry(code_of(body.0.class).filter(|_| may_pack)).or_default().push(body);
+            let code = code_of(body.0.class).filter(|_| may_pack);
+            by_form.entry((code, self.medium_of(body.0.class))).or_default().push(body);
         }
         let mut moved = StorageAmount::default();
-        for (code, bodies) in by_code {
+        for ((code, medium), bodies) in by_form {
             let bytes: u64 = bodies.iter().map(|(member, _)| member.length()).sum();
             moved += match code.filter(|code| bytes >= stripe_bytes(*code)) {
-                Some(code) => Box::pin(self.write_pack(bucket, (pack.shard, code), bodies)).await?,
+                Some(code) => {
+                    Box::pin(self.write_pack(bucket, (pack.shard, code, medium), bodies)).await?
+                }
                 None => Box::pin(self.unpack(bucket, pack.replication.level, bodies)).await?,
             };
         }
@@ -201,7 +207,7 @@ impl Catalog {
     async fn write_pack(
         &self,
         bucket: &BucketRecord,
-        (shard, code): (&Bytes, Code),
+        (shard, code, medium): (&Bytes, Code, Medium),
         bodies: Vec<LoadedBody>,
     ) -> Result<StorageAmount, CatalogError> {
         let entry = |(member, _): &LoadedBody| {
@@ -216,6 +222,7 @@ impl Catalog {
             n: usize::from(bucket.n),
             level: Level::Strict,
             code: Some(code),
+            medium,
         };
         let (members, bodies): (Vec<PackMember>, Vec<Bytes>) = bodies.into_iter().unzip();
         let pieces = std::iter::once(header).chain(bodies).collect();
@@ -309,6 +316,7 @@ impl Catalog {
         let started_at = self.coordinator.context().start_time();
         let params = BlobWriteParams {
             level: Level::Strict,
+            medium: self.medium_of(member.class),
             ..extent_write_params(bucket, &member.key, started_at)
         };
         let extent = self.store_durably(&params, vec![bytes.clone()], member.length()).await?;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::encoding_policy::{ExtentForm, Mismatch};
+use crate::encoding_policy::Mismatch;
 use crate::error::CatalogError;
 use crate::objects::{BodySwap, extent_write_params};
 use crate::pack::PackMember;
@@ -68,6 +68,7 @@ impl Catalog {
         // is released.
         let params = BlobWriteParams {
             level: Level::Strict,
+            medium: shard.policy.medium(body.class).unwrap_or_default(),
             ..extent_write_params(shard.bucket, &body.key, started_at)
         };
         let copied = Box::pin(self.copy_manifest(shard, (&body, &params), permit)).await?;
@@ -111,7 +112,7 @@ impl Catalog {
         let deadline = deadline_in(clock, BATCH_MAX);
         let (count, mut copied, mut failure) = (extents.len(), 0, None);
         for extent in extents {
-            let form = ExtentForm::in_body(extent, count);
+            let form = body.form_of(extent, count);
             let mismatch = shard.policy.classify(body.class, form);
             let Some(mismatch) = mismatch.filter(|it| *it >= permit.min_urgency) else { continue };
             if copied > 0 && clock.monotonic() >= deadline {

@@ -15,7 +15,7 @@ use crate::rows::{
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::codec::decode_format;
 use quorate_base::ring::{Reassignment, ShardSegment};
-use quorate_base::types::{ByteCount, Key, UploadId};
+use quorate_base::types::{ByteCount, Key, Medium, UploadId};
 use quorate_blob::{Availability, ExtentRef, RoutedExtent, Share};
 use quorate_cluster::tables::{
     Level, ReadDetail, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
@@ -71,6 +71,18 @@ pub(super) struct ScannedBody {
     pub(super) holder: BodyRecord,
     pub(super) class: StorageClass,
     pub(super) location: BodyLocation,
+    /// Whether the body is replicated in every class, so that only its medium can differ.
+    is_small: bool,
+}
+
+impl ScannedBody {
+    /// Returns the form of one of the body's `count` extents.
+    pub(super) fn form_of(&self, extent: &ExtentRef, count: usize) -> ExtentForm {
+        match self.is_small {
+            true => ExtentForm::small(Medium::of(extent.id)),
+            false => ExtentForm::in_body(extent, count),
+        }
+    }
 }
 
 /// One index shard and the parameters for reading it.
@@ -91,8 +103,10 @@ impl Shard<'_> {
 
     /// Returns whether a body may differ from its class, without reading its manifest.
     fn may_differ(&self, body: &ScannedBody) -> bool {
+        let has_codes =
+            !self.bucket.settings.codes.is_empty() || self.policy.code(body.class).is_some();
         !matches!(body.location, BodyLocation::Inline { .. } | BodyLocation::Attached(_))
-            && (!self.bucket.settings.codes.is_empty() || self.policy.code(body.class).is_some())
+            && ((has_codes && !body.is_small) || self.policy.medium(body.class).is_some())
     }
 }
 
@@ -116,11 +130,16 @@ fn body_of_object(
     let (Some(version_state), Some(object)) = (VersionState::of(&row), row.object) else {
         return Ok(None);
     };
-    if object.has_small_body(small_max) {
-        return Ok(None);
-    }
+    let is_small = object.has_small_body(small_max);
     let (key, holder) = (key_of(cursor.from.clone())?, BodyRecord::Object(version_state.id()));
-    Ok(Some(ScannedBody { cursor, key, holder, class: object.class, location: object.body }))
+    Ok(Some(ScannedBody {
+        cursor,
+        key,
+        holder,
+        class: object.class,
+        location: object.body,
+        is_small,
+    }))
 }
 
 fn body_of_version(
@@ -129,13 +148,19 @@ fn body_of_version(
     small_max: ByteCount,
 ) -> Result<Option<ScannedBody>, CatalogError> {
     let Some(stored) = decode_format::<VersionRow>(record)?.stored else { return Ok(None) };
-    let Some(object) = stored.object.filter(|object| !object.has_small_body(small_max)) else {
-        return Ok(None);
-    };
+    let Some(object) = stored.object else { return Ok(None) };
+    let is_small = object.has_small_body(small_max);
     let (key, name) = parse_version_key(&cursor.from).ok_or_else(|| malformed("versions"))?;
     let id = if stored.is_null { VersionId::Null } else { VersionId::Named(name) };
     let (key, holder) = (key_of(key)?, BodyRecord::Object(id));
-    Ok(Some(ScannedBody { cursor, key, holder, class: object.class, location: object.body }))
+    Ok(Some(ScannedBody {
+        cursor,
+        key,
+        holder,
+        class: object.class,
+        location: object.body,
+        is_small,
+    }))
 }
 
 impl Catalog {
@@ -189,7 +214,14 @@ impl Catalog {
             UploadKind::Upload { state: UploadState::Completing { metadata, .. }, .. } => {
                 let (holder, class, location) =
                     (BodyRecord::Completion, metadata.class, metadata.body);
-                return Ok(Some(ScannedBody { cursor, key, holder, class, location }));
+                return Ok(Some(ScannedBody {
+                    cursor,
+                    key,
+                    holder,
+                    class,
+                    location,
+                    is_small: false,
+                }));
             }
             UploadKind::Upload { .. } | UploadKind::Tombstone => return Ok(None),
             UploadKind::Part { body, .. } => body,
@@ -200,7 +232,7 @@ impl Catalog {
         let (routing, sort) = (shard.routing.clone(), cursor.from.clone());
         let holder = BodyRecord::Part(RowKey { table: TableId::Uploads, routing, sort });
         let class = known.and_then(|(_, class)| class);
-        Ok(class.map(|class| ScannedBody { cursor, key, holder, class, location }))
+        Ok(class.map(|class| ScannedBody { cursor, key, holder, class, location, is_small: false }))
     }
 
     /// Returns the class of an upload, or `None` if the upload is closed and its parts are garbage.
@@ -222,8 +254,7 @@ impl Catalog {
         })
     }
 
-    /// Rereads the record of `body`. Returns `None` if the object or part no longer exists, or if
-    /// the object now has a small body, which is never re-encoded.
+    /// Rereads the record of `body`. Returns `None` if the object or part no longer exists.
     pub(super) async fn reread(
         &self,
         shard: Shard<'_>,
@@ -231,16 +262,17 @@ impl Catalog {
     ) -> Result<Option<ScannedBody>, CatalogError> {
         let (bucket, key) = (shard.bucket, &body.key);
         let body_of = |object: StoredObject| {
-            (!object.has_small_body(self.limits.attached_max))
-                .then_some((object.class, object.body))
+            Some((object.has_small_body(self.limits.attached_max), object.class, object.body))
         };
         let found = match &body.holder {
-            BodyRecord::Completion => Some((body.class, body.location.clone())),
+            BodyRecord::Completion => Some((false, body.class, body.location.clone())),
             BodyRecord::Part(row) => {
                 let read =
                     self.read::<UploadRow>(row, shard.replication(), ReadDetail::Record).await?;
                 match read.row.map(|row| row.kind) {
-                    Some(UploadKind::Part { body: location, .. }) => Some((body.class, location)),
+                    Some(UploadKind::Part { body: location, .. }) => {
+                        Some((false, body.class, location))
+                    }
                     _ => None,
                 }
             }
@@ -258,7 +290,12 @@ impl Catalog {
                 read.row.and_then(|row| row.object).and_then(body_of)
             }
         };
-        Ok(found.map(|(class, location)| ScannedBody { class, location, ..body.clone() }))
+        Ok(found.map(|(is_small, class, location)| ScannedBody {
+            class,
+            location,
+            is_small,
+            ..body.clone()
+        }))
     }
 
     /// Returns the extents of `body` that differ from its class.
@@ -292,15 +329,21 @@ impl Catalog {
         // A lifecycle transition encodes a large object in several commits, and changes its class
         // with the last one.
         let may_be_in_transition = extents.len() > 1;
-        let form_of = |extent: &ExtentRef| ExtentForm::in_body(extent, extents.len());
+        let form_of = |extent: &ExtentRef| body.form_of(extent, extents.len());
+        // A transition works from the first extent to the last.
+        let is_on_medium =
+            |it: &ExtentRef| Some(Medium::of(it.id)) == shard.policy.medium(body.class);
+        let is_half_moved =
+            !extents.first().is_some_and(is_on_medium) && extents.last().is_some_and(is_on_medium);
         let is_transitioned = |extent: &ExtentRef| {
             let rules = shard.bucket.settings.lifecycle.iter();
             let mut targets = rules.flat_map(|rule| {
                 let noncurrent = rule.noncurrent_transitions.iter().map(|it| it.class);
                 rule.transitions.iter().map(|it| it.class).chain(noncurrent)
             });
+            let is_recoded = extent.code.is_some() && extent.code != shard.policy.code(body.class);
             may_be_in_transition
-                && extent.code.is_some()
+                && (is_recoded || is_half_moved)
                 && targets.any(|class| shard.policy.classify(class, form_of(extent)).is_none())
         };
         let classify = |extent: ExtentRef| {

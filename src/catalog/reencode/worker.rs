@@ -2,6 +2,7 @@
 //! time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -240,7 +241,9 @@ impl Reencoder {
         for bucket in self.catalog.registry.buckets() {
             let policy =
                 Arc::new(self.catalog.encoding_policy(layout, &placements.target, &bucket));
-            if bucket.settings.codes.is_empty() && policy.widest().is_none() {
+            self.catalog.backlog.has_media.store(policy.has_media(), Ordering::Relaxed);
+            if bucket.settings.codes.is_empty() && policy.widest().is_none() && !policy.has_media()
+            {
                 continue;
             }
             let plan = plan.filter(|_| may_be_too_wide(layout, &bucket));
