@@ -21,6 +21,7 @@ use quorate_registry::{BucketRecord, Registry};
 
 use super::classes::StorageClasses;
 use super::error::CatalogError;
+use super::jobs::Assignment;
 use super::key_generation::KeyFences;
 use super::kms_keys::{KeyManagementService, KmsClient, KmsKeyCache};
 use super::lost_writes::LostWrites;
@@ -88,6 +89,7 @@ pub struct Catalog {
     pub(super) key_locks: Arc<RowLocks>,
     pub(super) classes: Arc<StorageClasses>,
     pub(super) backlog: Arc<ReencodeBacklog>,
+    pub(super) assignment: Arc<parking_lot::Mutex<Option<Arc<Assignment>>>>,
     pub(super) packing: Arc<PackState>,
     pub(super) usage_cache: Arc<UsageCache>,
     pub(super) quotas: Arc<QuotaLedgers>,

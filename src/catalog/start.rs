@@ -76,6 +76,7 @@ impl Catalog {
             backlog: Arc::clone(&write_hook.backlog),
             packing: Arc::clone(&write_hook.packing),
             usage_cache: Arc::default(),
+            assignment: Arc::default(),
             quotas: Arc::default(),
             kms_keys: Arc::default(),
             key_fences: Arc::clone(&write_hook.key_fences),

@@ -262,12 +262,6 @@ impl Catalog {
         }
         Ok(read.row)
     }
-
-    /// Sleeps while this node is busy with client requests.
-    pub(super) async fn yield_to_clients(&self) {
-        let busy = u64::from(self.coordinator.replica().pause_millis());
-        self.coordinator.context().clock.sleep(std::time::Duration::from_millis(busy)).await;
-    }
 }
 
 /// Decodes the object versions on one page of a scan.

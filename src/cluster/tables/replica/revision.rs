@@ -40,6 +40,13 @@ pub struct LocalRow {
 }
 
 impl LocalRow {
+    /// Returns the record in a stored value, or `None` for a tombstone.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn live_record_in(value: &[u8]) -> Option<&[u8]> {
+        (RowFlags::of(value).presence != Presence::Deleted).then(|| record_in(value))
+    }
+
     fn parse(table: TableId, key: &[u8], value: &[u8]) -> Option<Self> {
         let (partition, rest) = key.split_first_chunk::<4>()?;
         Some(Self {

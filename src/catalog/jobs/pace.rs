@@ -1,0 +1,56 @@
+//! The pacing of background jobs, which pause after each page in proportion to its duration and to
+//! the load from clients.
+
+use std::time::Duration;
+
+use crate::service::Catalog;
+use quorate_base::env::Monotonic;
+
+/// The longest proportional pause, so that one stalled read does not suspend a job.
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// The share of the time for which a job works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Pace {
+    pause_factor: u32,
+}
+
+impl Pace {
+    /// The pace of a job that pauses only for clients.
+    pub const FULL: Self = Self { pause_factor: 0 };
+    /// The pace of a job that must keep up with writes.
+    pub const HALF: Self = Self { pause_factor: 1 };
+    /// The pace of a job that can wait.
+    pub const TENTH: Self = Self { pause_factor: 9 };
+}
+
+impl Catalog {
+    /// Returns the pause that client requests currently need. It grows with the pending commits.
+    pub(crate) fn pause_for_clients(&self) -> Duration {
+        Duration::from_millis(u64::from(self.coordinator.replica().pause_millis()))
+    }
+
+    /// Sleeps while this node is busy with client requests.
+    pub(crate) async fn yield_to_clients(&self) {
+        self.coordinator.context().clock.sleep(self.pause_for_clients()).await;
+    }
+
+    /// Returns the monotonic time, from which a page is measured.
+    pub(crate) fn monotonic(&self) -> Monotonic {
+        self.coordinator.context().clock.monotonic()
+    }
+
+    /// Returns the pause after a page that began at `started`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn pause_after(&self, pace: Pace, started: Monotonic) -> Duration {
+        let took = self.monotonic().since(started);
+        took.saturating_mul(pace.pause_factor).min(PAUSE_MAX) + self.pause_for_clients()
+    }
+
+    /// Sleeps for the pause after a page that began at `started`.
+    #[doc(hidden)]
+    pub async fn rest(&self, pace: Pace, started: Monotonic) {
+        self.coordinator.context().clock.sleep(self.pause_after(pace, started)).await;
+    }
+}
