@@ -18,8 +18,9 @@ use quorate_cluster::tables::{
 };
 use quorate_store::Rows;
 
+use super::bucket_index::BucketIndex;
 use super::documents::{DocumentIndex, is_document_row};
-use super::identities::{IdentityIndex, is_account_row};
+use super::identities::{IdentityIndex, account_of_row};
 use super::named_keys::is_named_key_id;
 use super::records::{BucketName, BucketRecord, Credential, OwnerId};
 use super::replicated_tables::TABLES;
@@ -41,6 +42,7 @@ struct CachedBucket {
 #[derive(Default)]
 struct Tables {
     buckets: BTreeMap<String, CachedBucket>,
+    index: BucketIndex,
     /// State and epoch of each bucket, including deleted buckets.
     states: BTreeMap<BucketId, (BucketState, u64)>,
     names: BTreeMap<BucketId, String>,
@@ -125,16 +127,9 @@ impl RegistryCache {
     }
 
     fn apply_all<'a>(&self, table: TableId, records: impl Iterator<Item = &'a Bytes>) {
-        let records: Vec<&Bytes> = records.collect();
-        // Decoding a large account takes milliseconds, during which requests must not wait.
-        if table == TableId::Credentials {
-            let rows =
-                records.iter().filter_map(|record| decode_format::<CredentialRow>(record).ok());
-            rows.for_each(|row| self.apply_account(&row));
-        }
-        let mut tables = self.tables.write();
+        let (mut tables, mut accounts) = (self.tables.write(), BTreeSet::new());
         for record in records {
-            self.apply_one(&mut tables, table, record);
+            self.apply_one(&mut tables, table, record, &mut accounts);
         }
         self.sites.note_change();
         if table == TableId::Credentials {
@@ -142,14 +137,25 @@ impl RegistryCache {
             tables.is_locked =
                 live.peek().is_some() && live.all(|(_, decrypted)| decrypted.is_none());
         }
+        // Decoding a large account takes milliseconds, during which requests must not wait.
+        drop(tables);
+        accounts.into_iter().for_each(|owner| self.load_account(owner));
     }
 
-    fn apply_one(&self, tables: &mut Tables, table: TableId, record: &Bytes) {
+    /// Applies a record, and adds the account that it changes to `accounts`.
+    fn apply_one(
+        &self,
+        tables: &mut Tables,
+        table: TableId,
+        record: &Bytes,
+        accounts: &mut BTreeSet<OwnerId>,
+    ) {
         let result = match table {
             TableId::Buckets => decode_format::<BucketRow>(record).map(|row| {
                 apply_bucket(tables, row);
             }),
             TableId::Credentials => decode_format::<CredentialRow>(record).map(|row| {
+                accounts.extend(account_of_row(&row.access_key_id));
                 self.apply_credential(tables, row);
             }),
             TableId::Objects
@@ -176,7 +182,7 @@ impl RegistryCache {
         let mut decrypted = self.secrets.open(&id, &row.sealed_secret);
         self.documents.apply(&row, decrypted.as_deref().ok());
         self.sites.apply(&row, decrypted.as_deref().ok());
-        if is_account_row(&id) || is_document_row(&id) {
+        if account_of_row(&id).is_some() || is_document_row(&id) {
             // The identity index or the document index has the contents.
             decrypted = decrypted.map(|_| String::new());
         }
@@ -271,12 +277,31 @@ impl RegistryCache {
     /// Returns every replication factor and fragment count that stored data may have, including the
     /// data of deleted buckets.
     pub(super) fn copies_ever(&self) -> Vec<u8> {
-        let replica_counts = |row: &BucketRow| {
-            let codes = row.settings.codes.iter().map(|code| code.fragments());
-            let fragments = codes.map(|count| u8::try_from(count).unwrap_or(u8::MAX));
-            fragments.chain([row.n]).collect::<Vec<u8>>()
-        };
-        self.tables.read().buckets.values().flat_map(|cached| replica_counts(&cached.row)).collect()
+        self.tables.read().index.widths.keys().copied().collect()
+    }
+
+    pub(super) fn smallest_replication_factor(&self) -> Option<u8> {
+        self.tables.read().index.factors.keys().next().copied()
+    }
+
+    pub(super) fn bucket_changes(&self) -> u64 {
+        self.tables.read().index.changes
+    }
+
+    pub(super) fn subscribed_buckets(&self) -> Vec<Arc<BucketRecord>> {
+        let tables = self.tables.read();
+        let cached = tables.subscribed.iter().filter_map(|name| tables.buckets.get(name));
+        cached.map(|cached| Arc::clone(&cached.record)).collect()
+    }
+
+    /// Works like [`Self::bucket_names_where`], but visits only [`BucketIndex::unsettled`].
+    pub(super) fn unsettled_buckets_where(
+        &self,
+        predicate: impl Fn(&BucketRow) -> bool,
+    ) -> Vec<BucketName> {
+        let tables = self.tables.read();
+        let cached = tables.index.unsettled.iter().filter_map(|name| tables.buckets.get(name));
+        cached.filter(|it| predicate(&it.row)).map(|it| it.row.name.clone()).collect()
     }
 
     /// Returns whether a bucket is known to be permanently deleted.
@@ -415,6 +440,7 @@ fn apply_bucket(tables: &mut Tables, row: BucketRow) {
     } else {
         tables.subscribed.remove(&name);
     }
+    tables.index.replace(tables.buckets.get(&name).map(|cached| &cached.row), &row);
     let record = Arc::new(row.record());
     tables.buckets.insert(name, CachedBucket { row, record });
 }

@@ -96,6 +96,10 @@ pub(super) enum RegistryRequest {
     Rows {
         table: TableId,
         after: Bytes,
+        /// The caller's digest of each group of rows. Groups with the same digest are omitted. Earlier
+        /// releases ignore this field.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        known: Vec<u64>,
     },
     /// Returns the row with this sort key.
     Row {
@@ -329,8 +333,8 @@ impl Registry {
                 let digest = self.table_summary(table).await?.digest;
                 return Ok(RegistryReply::Digest { digest: digest.to_le_bytes().to_vec() });
             }
-            RegistryRequest::Rows { table, after } => {
-                let page = move |contents: FullTable| contents.page(&after);
+            RegistryRequest::Rows { table, after, known } => {
+                let page = move |contents: FullTable| contents.differing_from(&known).page(&after);
                 let rows = self.full_table(table, page).await?;
                 return Ok(RegistryReply::Rows { rows });
             }

@@ -8,7 +8,7 @@ use quorate_cluster::tables::{TableId, Version};
 use super::changes::{RegistryReply, RegistryRequest};
 use super::documents::is_document_row;
 use super::error::RegistryError;
-use super::identities::is_account_row;
+use super::identities::account_of_row;
 use super::named_keys::is_named_key_id;
 use super::records::{Credential, OwnerId};
 use super::replicated_tables::{FullyReplicated, Propagation};
@@ -180,8 +180,10 @@ impl Registry {
     pub async fn delete_credential(&self, access_key_id: &str) -> Result<(), RegistryError> {
         // An account whose row was encrypted with a lost secret could otherwise never have users again.
         // The same applies to the name of a document.
-        let is_lost = (is_account_row(access_key_id) || is_document_row(access_key_id))
-            && self.cache.entry(access_key_id).is_none();
+        Box::pin(self.complete_account_log(access_key_id)).await?;
+        let row = self.cache.credential_row(access_key_id);
+        let is_lost = (account_of_row(access_key_id).is_some() || is_document_row(access_key_id))
+            && row.is_none_or(|row| self.cache.complete_secret(&row).is_none());
         if is_named_key_id(access_key_id) && !is_lost {
             return Err(RegistryError::NoSuchCredential);
         }
@@ -195,7 +197,9 @@ impl Registry {
     /// Deletes any row of the credentials table, including the rows of named keys.
     pub(super) async fn delete_credential_row(&self, id: &str) -> Result<(), RegistryError> {
         let access_key_id = id.to_owned();
-        self.change(RegistryRequest::DeleteCredential { access_key_id }).await.map(drop)
+        self.change(RegistryRequest::DeleteCredential { access_key_id }).await?;
+        Box::pin(self.discard_account_log(id)).await;
+        Ok(())
     }
 
     pub(super) async fn apply_delete_credential(

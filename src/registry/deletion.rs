@@ -252,7 +252,7 @@ impl Registry {
             is_coordinator
                 && (peers.liveness(origin) == Liveness::Down || !peers.takes_writes(origin))
         };
-        for name in self.cache.bucket_names_where(|row| row.state == BucketState::Deleting) {
+        for name in self.cache.unsettled_buckets_where(|row| row.state == BucketState::Deleting) {
             let origin = self.cache.bucket_row(name.as_str()).map(|row| row.version.origin().node);
             if !origin.is_some_and(|origin| origin == me || is_unavailable(origin)) {
                 continue;

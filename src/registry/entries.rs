@@ -15,6 +15,7 @@ use quorate_base::codec::encode_message;
 use quorate_base::env::UnixMillis;
 use quorate_cluster::tables::{Level, Record};
 
+use super::cache::RegistryCache;
 use super::error::RegistryError;
 use super::identities::is_account_row;
 use super::lock_rule::LockRule;
@@ -23,7 +24,6 @@ use super::records::{BucketName, OwnerId, Versioning};
 use super::replicated_tables::FullyReplicated;
 use super::root::ROOT_OWNER_ID;
 use super::rows::{BucketRow, BucketState, CredentialRow};
-use super::secret_box::SecretBox;
 use super::secret_rotation::ROTATION_MARKER_ID;
 use super::service::Registry;
 use super::settings::{BucketSettings, Purpose, Quota, RateLimits, Subscriptions};
@@ -188,7 +188,7 @@ impl EntryDigest {
     /// The digest of a row that this cluster cannot decrypt.
     pub const UNREADABLE: Self = Self(0, 0);
 
-    fn of(value: &impl Serialize) -> Self {
+    pub(super) fn of(value: &impl Serialize) -> Self {
         let hash = digest(&SHA256, &encode_message(value).unwrap_or_default());
         let word = |bytes: Option<&[u8; 8]>| bytes.copied().map_or(0, u64::from_le_bytes);
         Self(word(hash.as_ref().first_chunk()), word(hash.as_ref().last_chunk()))
@@ -244,9 +244,9 @@ pub struct StoredEntry {
 }
 
 impl StoredEntry {
-    pub(super) fn of<R: PortableRow>(row: Option<&R>, secrets: &SecretBox) -> Self {
+    pub(super) fn of<R: PortableRow>(row: Option<&R>, cache: &RegistryCache) -> Self {
         let live = row.filter(|row| !row.is_tombstone());
-        let entry = live.and_then(|row| row.entry(secrets));
+        let entry = live.and_then(|row| row.entry(cache));
         Self {
             digest: live.map(|_| entry.as_ref().map_or(EntryDigest::UNREADABLE, Entry::digest)),
             entry,
@@ -262,7 +262,7 @@ pub(super) trait PortableRow: FullyReplicated {
     fn entry_key(&self) -> EntryKey;
 
     /// Returns the value of a live row, or `None` if the row cannot be decrypted.
-    fn entry(&self, secrets: &SecretBox) -> Option<Entry>;
+    fn entry(&self, cache: &RegistryCache) -> Option<Entry>;
 
     /// Returns the row that ends an unfinished deletion, if this row is being deleted.
     fn reactivated(&self) -> Option<Self> {
@@ -306,7 +306,7 @@ impl PortableRow for BucketRow {
         EntryKey::Bucket(self.name.clone())
     }
 
-    fn entry(&self, _: &SecretBox) -> Option<Entry> {
+    fn entry(&self, _: &RegistryCache) -> Option<Entry> {
         Some(Entry::Bucket(Box::new(self.to_entry())))
     }
 
@@ -321,10 +321,10 @@ impl PortableRow for CredentialRow {
         EntryKey::Credential(self.access_key_id.clone())
     }
 
-    fn entry(&self, secrets: &SecretBox) -> Option<Entry> {
+    fn entry(&self, cache: &RegistryCache) -> Option<Entry> {
         Some(Entry::Credential(Box::new(CredentialEntry {
             id: self.access_key_id.clone(),
-            secret: secrets.open(&self.access_key_id, &self.sealed_secret).ok()?,
+            secret: cache.complete_secret(self)?,
             owner: self.owner.clone(),
             name: self.name.clone(),
             created: self.created,
@@ -338,13 +338,12 @@ impl Registry {
     /// Returns an entry from this node's replica.
     #[must_use]
     pub fn entry(&self, key: &EntryKey) -> StoredEntry {
-        let secrets = self.cache.secrets();
         match key {
             EntryKey::Credential(id) => {
-                StoredEntry::of(self.cache.credential_row(id).as_ref(), secrets)
+                StoredEntry::of(self.cache.credential_row(id).as_ref(), &self.cache)
             }
             EntryKey::Bucket(name) => {
-                StoredEntry::of(self.cache.bucket_row(name.as_str()).as_ref(), secrets)
+                StoredEntry::of(self.cache.bucket_row(name.as_str()).as_ref(), &self.cache)
             }
         }
     }
@@ -355,8 +354,13 @@ impl Registry {
     /// Returns [`RegistryError::Unavailable`] if the metadata voters have no quorum.
     pub async fn committed_entry(&self, key: &EntryKey) -> Result<StoredEntry, RegistryError> {
         match key {
-            EntryKey::Credential(id) => self.refresh_row(&self.new_credential(id, "")?).await?,
-            EntryKey::Bucket(name) => self.refresh_row(&self.blank_bucket_row(name)).await?,
+            EntryKey::Credential(id) => {
+                self.refresh_row(&self.new_credential(id, "")?).await?;
+                Box::pin(self.complete_account_log(id)).await?;
+            }
+            EntryKey::Bucket(name) => {
+                self.refresh_row(&self.blank_bucket_row(name)).await?;
+            }
         }
         Ok(self.entry(key))
     }

@@ -73,12 +73,14 @@ impl Registry {
                 created: wanted.created,
                 quota: wanted.quota,
                 rate_limits: wanted.rate_limits,
-                ..self.new_credential(id, &wanted.secret)?
+                ..Box::pin(self.successor_row(id, existing.as_ref(), &wanted.secret)).await?
             },
             (None, Some(existing)) if !existing.deleted => existing.to_tombstone(),
             (None, _) => return Ok(()),
         };
-        self.replace(existing.as_ref(), &next, Propagation::Quorum).await.map(drop)
+        self.replace(existing.as_ref(), &next, Propagation::Quorum).await?;
+        Box::pin(self.discard_account_log(id)).await;
+        Ok(())
     }
 
     async fn swap_bucket(

@@ -55,15 +55,45 @@ pub(super) struct TableRows {
 /// One member's complete replica of a fully replicated table.
 pub(super) struct FullTable(TableSnapshot);
 
+fn group_of(sort: &[u8], groups: usize) -> usize {
+    (murmur128(sort) % groups.max(1) as u128) as usize
+}
+
 impl FullTable {
+    /// Iterates over the hashes of all rows and commit states, each with its sort key.
+    fn hashes(&self) -> impl Iterator<Item = (&Bytes, u128)> {
+        let rows = self.0.rows.iter().map(|row| (row, 0));
+        let all = rows.chain(self.0.undecided.iter().map(|row| (row, 1)));
+        all.map(|((sort, record), kind)| {
+            (sort, murmur128(&[&sort[..], &[kind], &record[..]].concat()))
+        })
+    }
+
     /// Returns a digest of all rows and their commit states.
     fn digest(&self) -> u128 {
-        let rows = self.0.rows.iter().map(|(sort, record)| [&sort[..], &[0], &record[..]].concat());
-        let uncommitted = self.0.undecided.iter();
-        let uncommitted =
-            uncommitted.map(|(sort, committed)| [&sort[..], &[1], &committed[..]].concat());
         // Addition makes the digest independent of the row order.
-        rows.chain(uncommitted).map(|bytes| murmur128(&bytes)).fold(0, u128::wrapping_add)
+        self.hashes().map(|(_, hash)| hash).fold(0, u128::wrapping_add)
+    }
+
+    /// Divides the rows into `groups` groups, and returns the digest of each group.
+    fn group_digests(&self, groups: usize) -> Vec<u64> {
+        let mut digests = vec![0_u64; groups];
+        for (sort, hash) in self.hashes() {
+            if let Some(digest) = digests.get_mut(group_of(sort, groups)) {
+                *digest = digest.wrapping_add(hash as u64);
+            }
+        }
+        digests
+    }
+
+    /// Drops the groups of rows for which a peer has the same digest.
+    pub(super) fn differing_from(mut self, theirs: &[u64]) -> Self {
+        let ours = self.group_digests(theirs.len());
+        self.0.rows.retain(|sort, _| {
+            let group = group_of(sort, theirs.len());
+            theirs.is_empty() || ours.get(group) != theirs.get(group)
+        });
+        self
     }
 
     /// Returns the rows after `after` that fit in one message. The page is empty only if no rows
@@ -259,10 +289,16 @@ impl Registry {
         if self.digests_match(peer, table).await? {
             return Ok(true);
         }
-        let local = self.full_table(table, |local| local).await?;
+        let with_digests = |local: FullTable| {
+            // This number balances the size of the digests against the size of one differing group.
+            let groups = 4 * local.0.rows.len().isqrt();
+            (local.group_digests(groups), local)
+        };
+        let (known, local) = self.full_table(table, with_digests).await?;
         let (mut after, mut merged) = (Bytes::new(), true);
         loop {
-            let request = RegistryRequest::Rows { table, after: after.clone() };
+            let request =
+                RegistryRequest::Rows { table, after: after.clone(), known: known.clone() };
             let reply = call_peer(&self.coordinator, peer, &request).await?;
             let RegistryReply::Rows { mut rows } = reply else {
                 return Err(peer_read_error(&**self.coordinator.peers(), peer));

@@ -170,7 +170,7 @@ impl Registry {
         let was_sloppy = |row: &BucketRow| !row.level.is_sloppy() && row.sloppy_until.is_some();
         let is_in_transition =
             |row: &BucketRow| row.state == BucketState::Active && was_sloppy(row);
-        for name in self.cache.bucket_names_where(is_in_transition) {
+        for name in self.cache.unsettled_buckets_where(is_in_transition) {
             if let Err(error) = self.advance_level_transition(&name).await {
                 log::debug!(bucket = %name, %error, "could not end the sloppy period yet");
             }

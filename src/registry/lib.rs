@@ -10,6 +10,7 @@
 //!    operator allows.
 
 mod access_logging;
+mod bucket_index;
 mod bucket_owner;
 mod bucket_renewal;
 mod bucket_settings;

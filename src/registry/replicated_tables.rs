@@ -10,14 +10,14 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::sync::OwnedMutexGuard;
 
-use quorate_base::codec::encode_format;
+use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::consensus;
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{
-    ChangeOutcome, NewRow, NodeContext, OperationKind, Outcome, PaxosOperation, Record, Resolution,
-    RowKey, RowToChange, RowWrite, TableId, WritePurpose,
+    ChangeOutcome, NewRow, NodeContext, OperationKind, Outcome, PaxosOperation, Record,
+    ReplicationError, Resolution, RowKey, RowToChange, RowWrite, TableId, WritePurpose,
 };
 
 use super::error::RegistryError;
@@ -213,10 +213,11 @@ impl Registry {
     }
 
     /// Stores the committed value of the row that has the key of `example` in this node's replica.
+    /// Returns that value, unless the row was never written.
     pub(super) async fn refresh_row<R: FullyReplicated>(
         &self,
         example: &R,
-    ) -> Result<(), RegistryError> {
+    ) -> Result<Option<R>, RegistryError> {
         let (coordinator, row) = (&self.coordinator, row(R::TABLE, example.key()));
         let tombstone = Bytes::from(encode_format(&example.to_tombstone())?);
         let resolved =
@@ -226,8 +227,9 @@ impl Registry {
         {
             let committed = registry_row_write(&row, WritePurpose::Repair, &record);
             coordinator.replica().write(committed).await?;
+            return Ok(Some(decode_format(&record).map_err(ReplicationError::from)?));
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Describes the members that a change needs in addition to `reached`, or returns `None` if

@@ -151,6 +151,28 @@ impl Registry {
         self.cache.copies_ever()
     }
 
+    /// Returns the lowest replication factor of any existing bucket.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn smallest_replication_factor(&self) -> Option<u8> {
+        self.cache.smallest_replication_factor()
+    }
+
+    /// Returns a counter that rises with every change to a bucket. A result that was derived from the
+    /// buckets after this call is valid while the counter is unchanged.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn bucket_changes(&self) -> u64 {
+        self.cache.bucket_changes()
+    }
+
+    /// Returns the buckets that have subscriptions, sorted by name.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn subscribed_buckets(&self) -> Vec<Arc<BucketRecord>> {
+        self.cache.subscribed_buckets()
+    }
+
     /// Returns whether a bucket is known to be permanently deleted.
     #[must_use]
     pub fn is_deleted(&self, bucket: BucketId) -> bool {

@@ -138,9 +138,14 @@ impl Registry {
         next: &R,
         propagation: Propagation<'_>,
     ) -> Result<MissedMembers, RegistryError> {
-        let (key, secrets) = (next.entry_key(), self.cache.secrets());
+        let (key, cache) = (next.entry_key(), &*self.cache);
         let (before, after) =
-            (StoredEntry::of(expected, secrets), StoredEntry::of(Some(next), secrets));
+            (StoredEntry::of(expected, cache), StoredEntry::of(Some(next), cache));
+        // A concurrent change has reused the log of the account. The principal would take the missing
+        // value for a deletion.
+        if after.digest == Some(EntryDigest::UNREADABLE) && before.digest != after.digest {
+            return Err(RegistryError::Superseded);
+        }
         // Each site retires a generation when its own data no longer depends on it.
         let is_retirement = key.is_encryption_key() && after.digest.is_none();
         if !key.is_global() || before.digest == after.digest || is_retirement {

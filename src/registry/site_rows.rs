@@ -15,6 +15,7 @@ use quorate_cluster::tables::{Outcome, Record};
 use super::credentials::generate_credential;
 use super::entries::{Manifest, PortableRow};
 use super::error::RegistryError;
+use super::identities::is_account_log_row;
 use super::replicated_tables::{FullyReplicated, Propagation};
 use super::rows::CredentialRow;
 use super::secret_box::SecretBox;
@@ -38,7 +39,9 @@ pub(super) const SESSION_KEY_ID: &str = "key:#sessions";
 const ATTEMPTS_MAX: u64 = 16;
 
 pub(super) fn is_local_row(id: &str) -> bool {
-    id.starts_with("key:#document:local/") || id.starts_with(DISABLED_PREFIX)
+    id.starts_with("key:#document:local/")
+        || id.starts_with(DISABLED_PREFIX)
+        || is_account_log_row(id)
 }
 
 /// The state that the cache derives from the rows of this module.

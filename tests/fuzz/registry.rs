@@ -190,7 +190,11 @@ fn requests_and_responses() {
                 given: Some(("id".to_owned(), "secret".to_owned())),
             },
             RegistryRequest::Digest { table: TableId::Buckets },
-            RegistryRequest::Rows { table: TableId::Credentials, after: bytes(b"after") },
+            RegistryRequest::Rows {
+                table: TableId::Credentials,
+                after: bytes(b"after"),
+                known: vec![1, 2],
+            },
         ],
     );
     let rows = vec![(bytes(b"sort"), bytes(b"record"))];

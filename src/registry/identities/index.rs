@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, RwLock};
 
+use super::storage::AccountText;
 use crate::records::OwnerId;
 use quorate_cluster::tables::Version;
 
@@ -27,11 +28,26 @@ struct Accounts {
 #[derive(Default)]
 pub(crate) struct IdentityIndex {
     accounts: RwLock<Accounts>,
+    /// The recent texts of each account that has a log, which spare the next change a replay.
+    bases: Mutex<BTreeMap<OwnerId, Vec<AccountText>>>,
     /// Each token with its contents, by access key ID.
     sessions: Mutex<BTreeMap<String, (String, Arc<Session>)>>,
 }
 
 impl IdentityIndex {
+    pub(super) fn bases(&self, owner: &OwnerId) -> Vec<AccountText> {
+        self.bases.lock().get(owner).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn set_bases(&self, owner: &OwnerId, bases: Vec<AccountText>) {
+        self.bases.lock().insert(owner.clone(), bases);
+    }
+
+    /// Marks an account as unreadable, unless an earlier version of it is known.
+    pub(super) fn await_log(&self, owner: OwnerId, version: Version) {
+        self.accounts.write().by_owner.entry(owner).or_insert((version, None));
+    }
+
     /// Replaces an account, unless a later version of its row was already applied.
     pub(super) fn apply(&self, owner: OwnerId, version: Version, account: Option<Arc<Account>>) {
         let mut guard = self.accounts.write();

@@ -3,7 +3,7 @@
 //! An *account* is an owner ID. It exists while its credential, the *root key*, exists. Buckets,
 //! objects, grants and quotas belong to the account, never to one of its users.
 //!
-//! All identities of an account form one [`Account`] value, which is stored in one row (`storage`).
+//! All identities of an account form one [`Account`] value, which is committed in one row (`storage`).
 //! Unique names, renaming and the checks before a deletion therefore need only one compare-and-swap,
 //! and a node never sees a user without the policies that restrict it.
 //!
@@ -48,7 +48,7 @@ pub use session_values::{ALL_ABSENT_KEYS, UNKNOWN_KEYS};
 pub use sessions::{SessionCredentials, SessionRequest, SessionSubject};
 
 pub(super) use index::IdentityIndex;
-pub(super) use storage::is_account_row;
+pub(super) use storage::{account_of_row, is_account_log_row, is_account_row};
 
 /// The limits on the identities of one account.
 pub mod limits {

@@ -2,7 +2,8 @@
 //!
 //! An account is the encrypted secret of a row in the credentials table, like a named key. It is
 //! therefore committed with Paxos, replicated to every member, and rewrapped when the cluster secret is
-//! rotated. The ID of the row is not a valid access key ID.
+//! rotated. The ID of the row is not a valid access key ID. The row of a large account contains only
+//! its latest changes, and refers to a [log](delta_log) for the rest.
 //!
 //! # Failure handling
 //! - *Two nodes change an account at the same time.* One compare-and-swap fails, and that node repeats
@@ -11,6 +12,8 @@
 //!   identities are rejected, and the row is never overwritten. An operator can delete a row that cannot
 //!   be decrypted.
 
+mod delta_log;
+mod log_rows;
 mod older_releases;
 
 use std::sync::Arc;
@@ -35,17 +38,21 @@ use super::edit::AccountEdit;
 use super::error::IamError;
 use super::limits::ACCOUNT_BYTES_MAX;
 
+pub(super) use delta_log::AccountText;
+pub(crate) use log_rows::is_account_log_row;
+
 /// The prefix of the ID of an account's row. The owner ID follows it.
 const ROW_PREFIX: &str = "key:#account:";
 
 /// The format number of a stored account. Raise it for any field that an older release must not drop.
+/// Number 2 is taken by the links of the log.
 const FORMAT: u32 = 1;
 
 /// The number of attempts for a change that conflicts with changes on other nodes.
 const ATTEMPTS_MAX: u64 = 16;
 
 /// The growth up to which a change may exceed the size limit of an account.
-const SMALL_CHANGE_BYTES: usize = 32;
+const SMALL_CHANGE_BYTES: usize = 64;
 
 /// The plaintext of an account's row, which is JSON.
 #[derive(Serialize, Deserialize)]
@@ -60,6 +67,15 @@ struct StoredAccount<A> {
 /// Returns whether a row of the credentials table stores an account.
 pub(crate) fn is_account_row(id: &str) -> bool {
     id.starts_with(ROW_PREFIX)
+}
+
+fn owner_of_row(id: &str) -> Option<OwnerId> {
+    id.strip_prefix(ROW_PREFIX).map(|owner| OwnerId(owner.to_owned()))
+}
+
+/// Returns the account whose identities or whose log a row of the credentials table stores.
+pub(crate) fn account_of_row(id: &str) -> Option<OwnerId> {
+    owner_of_row(id).or_else(|| log_rows::owner_of_slot(id))
 }
 
 fn row_id(owner: &OwnerId) -> String {
@@ -82,30 +98,55 @@ pub(super) fn decode(text: &str) -> Result<Account, String> {
 }
 
 impl RegistryCache {
+    /// Returns the account in `row`, and the size of its text in bytes.
     fn open_account(
         &self,
         owner: &OwnerId,
         row: Option<&CredentialRow>,
-    ) -> Result<Account, RegistryError> {
+    ) -> Result<(Account, usize), RegistryError> {
         let Some(row) = row.filter(|row| !row.deleted) else {
-            return Ok(Account::new(owner.clone()));
+            return Ok((Account::new(owner.clone()), 0));
         };
-        let text = self.secrets().open(&row.access_key_id, &row.sealed_secret);
-        text.map_err(|error| error.to_string()).and_then(|text| decode(&text)).map_err(|cause| {
+        let unreadable = |cause: String| {
             let reason = format!("cannot read the identities in {}: {cause}", row.access_key_id);
             RegistryError::Internal { reason }
-        })
+        };
+        let plaintext = self.secrets().open(&row.access_key_id, &row.sealed_secret);
+        let plaintext = plaintext.map_err(|error| unreadable(error.to_string()))?;
+        let resolved =
+            self.resolve_account(owner, &plaintext).ok_or_else(|| incomplete_log(owner))?;
+        let opened = (decode(&resolved.text.json).map_err(unreadable)?, resolved.text.json.len());
+        self.identities().set_bases(owner, resolved.into_bases());
+        Ok(opened)
     }
 
-    /// Updates the decoded accounts if `row` stores one.
-    pub(crate) fn apply_account(&self, row: &CredentialRow) {
-        let Some(owner) = row.access_key_id.strip_prefix(ROW_PREFIX) else { return };
-        let owner = OwnerId(owner.to_owned());
-        let account = self.open_account(&owner, Some(row)).inspect_err(|error| {
-            log::error!(%error, "the users and roles of an account cannot authenticate");
-        });
-        self.identities().apply(owner, row.version.clone(), account.ok().map(Arc::new));
+    /// Decodes an account after its row or its log has changed.
+    pub(crate) fn load_account(&self, owner: OwnerId) {
+        let Some(row) = self.credential_row(&row_id(&owner)) else { return };
+        if row.deleted {
+            self.identities().set_bases(&owner, Vec::new());
+        }
+        match self.open_account(&owner, Some(&row)) {
+            Ok((account, _)) => {
+                self.identities().apply(owner, row.version, Some(Arc::new(account)))
+            }
+            Err(RegistryError::Unavailable { .. }) => {
+                self.identities().await_log(owner, row.version)
+            }
+            Err(error) => {
+                log::error!(%error, "the users and roles of an account cannot authenticate");
+                self.identities().apply(owner, row.version, None);
+            }
+        }
     }
+}
+
+fn incomplete_log(owner: &OwnerId) -> RegistryError {
+    let reason = format!(
+        "cannot read the identities in {}: this node lacks a part of their log; retry",
+        row_id(owner)
+    );
+    RegistryError::Unavailable { outcome: Outcome::None, reason }
 }
 
 fn missing_account(owner: &OwnerId) -> IamError {
@@ -170,10 +211,11 @@ impl Registry {
         let (id, context) = (row_id(owner), self.coordinator.context());
         let _row_lock = self.lock_row(TableId::Credentials, &id).await;
         for attempt in 1..=ATTEMPTS_MAX {
+            Box::pin(self.complete_account_log(&id)).await?;
             let existing = self.cache.credential_row(&id);
-            let (row, result) = self.edited_row(owner, existing.as_ref(), &mut change)?;
-            match self.replace(existing.as_ref(), &row, Propagation::Quorum).await {
-                Ok(_) => return Ok(result),
+            let (text, result) = self.edited_text(owner, existing.as_ref(), &mut change)?;
+            match Box::pin(self.store_account(owner, existing.as_ref(), &text)).await {
+                Ok(()) => return Ok(result),
                 Err(RegistryError::Superseded | RegistryError::Overtaken) => {
                     let pause = Duration::from_millis(context.entropy.below(10 * attempt));
                     context.clock.sleep(pause).await;
@@ -186,16 +228,28 @@ impl Registry {
         Err(RegistryError::Unavailable { outcome: Outcome::None, reason }.into())
     }
 
+    async fn store_account(
+        &self,
+        owner: &OwnerId,
+        existing: Option<&CredentialRow>,
+        text: &str,
+    ) -> Result<(), RegistryError> {
+        let name = self.credential_of(owner).map(|root| format!("identities of {}", root.name));
+        let row = self.successor_row(&row_id(owner), existing, text).await?;
+        let row = CredentialRow { name: name.unwrap_or_default(), ..row };
+        self.replace(existing, &row, Propagation::Quorum).await.map(drop)
+    }
+
     /// Applies `change` to the account in `existing`, which is the row that the swap will expect.
-    fn edited_row<T>(
+    fn edited_text<T>(
         &self,
         owner: &OwnerId,
         existing: Option<&CredentialRow>,
         change: &mut dyn FnMut(&mut AccountEdit<'_>) -> Result<T, IamError>,
-    ) -> Result<(CredentialRow, T), IamError> {
+    ) -> Result<(String, T), IamError> {
         let root = self.credential_of(owner).ok_or_else(|| missing_account(owner))?;
-        let mut account = self.cache.open_account(owner, existing)?;
-        account.revision += 1;
+        let (old, old_bytes) = self.cache.open_account(owner, existing)?;
+        let account = Account { revision: old.revision + 1, ..old.clone() };
         let is_key_taken = |id: &str| {
             self.credential(id).is_some()
                 || self.cache.accounts_with_key(id).iter().any(|(root, _)| root.owner != *owner)
@@ -212,18 +266,13 @@ impl Registry {
         let result = change(&mut edit)?;
         // Only an added policy is rejected, so that a revocation always works.
         if let Err(error) = self.require_revision_5_actions()
-            && edit.revision_5_policies()
-                > self.cache.open_account(owner, existing)?.revision_5_policies()
+            && edit.revision_5_policies() > old.revision_5_policies()
         {
             return Err(error.into());
         }
         let may_be_older = self.may_have_older_readers();
         if may_be_older {
-            self.check_for_older_readers(
-                &root,
-                &self.cache.open_account(owner, existing)?,
-                &edit.account,
-            )?;
+            self.check_for_older_readers(&root, &old, &edit.account)?;
         }
         let mut text = encode(&edit.account, entropy.next_id())?;
         if text.len() > ACCOUNT_BYTES_MAX && !may_be_older {
@@ -231,8 +280,7 @@ impl Registry {
             text = encode(&edit.account, entropy.next_id())?;
         }
         // Disabling a key or revoking a session adds a few bytes, and must work in a full account.
-        let is_small =
-            existing.is_some_and(|row| text.len() <= row.sealed_secret.len() + SMALL_CHANGE_BYTES);
+        let is_small = text.len() <= old_bytes + SMALL_CHANGE_BYTES;
         if text.len() > ACCOUNT_BYTES_MAX + if is_small { ACCOUNT_BYTES_MAX / 4 } else { 0 } {
             return Err(IamError::LimitExceeded(format!(
                 "The identities and policies of the account would exceed {} MiB. Delete some, or \
@@ -240,8 +288,7 @@ impl Registry {
                 ACCOUNT_BYTES_MAX >> 20
             )));
         }
-        let row = self.new_credential(&row_id(owner), &text)?;
-        Ok((CredentialRow { name: format!("identities of {}", root.name), ..row }, result))
+        Ok((text, result))
     }
 
     /// Deletes the identities of an account whose credential was deleted. The root account keeps them,

@@ -86,8 +86,7 @@ impl Scheduler {
     async fn step(&mut self) -> Option<NextStep> {
         let importer = self.importer.upgrade()?;
         let registry = importer.registry();
-        let mut buckets =
-            if registry.has_subscriptions() { registry.buckets() } else { Vec::new() };
+        let mut buckets = registry.subscribed_buckets();
         buckets.retain(|bucket| import_of(bucket).is_some());
         let is_stalled = |bucket: &&Arc<BucketRecord>| {
             importer.status(bucket).and_then(|it| it.obstacle()).is_some()

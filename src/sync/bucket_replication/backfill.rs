@@ -174,7 +174,7 @@ impl Backfill {
         let clock = Arc::clone(&self.catalog.coordinator().context().clock);
         let (started, mut needed) = (clock.monotonic(), BTreeSet::new());
         let (mut result, mut has_advanced) = (Ok(()), false);
-        for bucket in registry.buckets() {
+        for bucket in registry.subscribed_buckets() {
             let subscriptions: Vec<Subscription> = bucket
                 .settings
                 .subscriptions

@@ -41,7 +41,7 @@ impl Placements {
         replicator: &Replicator,
         name: Option<&str>,
     ) -> Result<ReplicationReport, ReplicatorError> {
-        let mut buckets = self.catalog.registry().buckets();
+        let mut buckets = self.catalog.registry().subscribed_buckets();
         buckets.retain(|it| {
             name.is_none_or(|name| it.name.as_str() == name)
                 && it.settings.subscriptions.of(Purpose::Replication).next().is_some()

@@ -101,7 +101,7 @@ impl Placements {
     pub(super) async fn local_deliveries(
         &self,
     ) -> Result<BTreeMap<String, Deliveries>, PlacementError> {
-        let mut buckets = self.catalog.registry().buckets();
+        let mut buckets = self.catalog.registry().subscribed_buckets();
         buckets.retain(|it| it.settings.subscriptions.of(Purpose::Site).next().is_some());
         if buckets.is_empty() {
             return Ok(BTreeMap::new());
