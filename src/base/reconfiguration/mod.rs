@@ -63,6 +63,11 @@
 //! - *Abandoned nodes.* If a plan removes nodes that are down, a joining replica counts after it
 //!   has merged all other previous replicas, even if invariant 3 requires more. Such a plan also
 //!   does not wait for rebuilding replicas. Members that are marked out are never abandoned.
+//! - *Sole holders.* If the only previous replica is marked out, the joining replica counts without
+//!   it. No request with replication factor 1 is served until invariant 3 is met after all.
+//! - *Members that are written off.* Such a member is no longer recorded as a former replica
+//!   (invariant 8). It hands off only rows above the purge watermarks, and it gets no assignment
+//!   until it holds no row.
 
 mod assignments;
 mod range_steps;

@@ -10,8 +10,8 @@
 //! 2. A new partition inherits the replicas, the assignments and the former replicas of its parent.
 //! 3. The bounds of a partition change only while none of its replicas is joining. A joining
 //!    replica is recognized by the epoch in which it joined, so a new epoch would hide it.
-//! 4. The bounds do not change while a plan is in progress, so that a layout and its target always
-//!    have the same partitions.
+//! 4. A layout and its target always have the same partitions. During a plan, shards therefore only
+//!    leave their partition as a whole, and the same layout version extends the target.
 //!
 //! The rules that each node follows when it activates such a layout are in
 //! `cluster/tables/replica/inheritance.rs`.
@@ -21,7 +21,7 @@ use bytes::Bytes;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::ring::{
     Epoch, Layout, LayoutDraft, LayoutError, LayoutVersion, Partition, RANGES_MAX, Reassignment,
-    ShardRange, SplitShard, is_valid_boundary,
+    SHARED_FACTOR, ShardRange, SharedInterval, SplitShard, is_valid_boundary,
 };
 use crate::types::NodeId;
 
@@ -76,10 +76,18 @@ impl<'a> SplitBuilder<'a> {
         if layout.course().goal.is_some() && !is_planted(Mutation::SplitDuringPlan) {
             return Err(SplitError::PlanInProgress);
         }
+        Ok(Self::for_widening(layout, nonce))
+    }
+
+    /// Works like [`SplitBuilder::new`], but also during a plan. The caller may only set replica
+    /// counts, and must replace a target with the result of [`Layout::target_with`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_widening(layout: &'a Layout, nonce: u32) -> Self {
         let mut next = layout.successor();
         next.course.word = nonce;
         let epoch = Epoch::of(LayoutVersion(layout.version().0.saturating_add(1)), nonce);
-        Ok(Self { layout, epoch, next, range_count: layout.range_count() })
+        Self { layout, epoch, next, range_count: layout.range_count() }
     }
 
     /// Returns the number of ranges in the next layout.
@@ -114,7 +122,7 @@ impl<'a> SplitBuilder<'a> {
             return Err(SplitError::TooManyRanges);
         }
         for boundary in boundaries {
-            let shard = self.take_from_ring(routing, n)?;
+            let shard = self.take_shard(routing, n)?;
             self.split_at(shard, boundary)?;
         }
         Ok(())
@@ -126,11 +134,27 @@ impl<'a> SplitBuilder<'a> {
     /// # Errors
     /// Returns [`SplitError`] if the shard cannot be taken out of its ring partition now.
     pub fn set_replicas(&mut self, routing: &Bytes, n: u8, wanted: u8) -> Result<(), SplitError> {
-        let index = self.take_from_ring(routing, n)?;
+        let index = self.take_shard(routing, n)?;
         let splits = &mut self.next.course.splits;
         splits.needs_placement |= splits.shards[index].wanted_replicas != wanted;
         splits.shards[index].wanted_replicas = wanted;
         Ok(())
+    }
+
+    /// Moves the index shards of `ring`, one of [`Layout::unshared_partitions`], into a shared range
+    /// that gets `wanted` replicas. The caller must first give their own ranges to all shards in it
+    /// whose replication factor is not [`SHARED_FACTOR`].
+    ///
+    /// # Errors
+    ///
+    /// Returns [`SplitError`] if the partition cannot be split now.
+    #[doc(hidden)]
+    pub fn share(&mut self, ring: Partition, wanted: u8) -> Result<(), SplitError> {
+        let Some(interval) = SharedInterval::of_ring(self.layout.splits(), ring) else {
+            return Ok(());
+        };
+        self.take_from(ring, &interval.key(), SHARED_FACTOR)?;
+        self.set_replicas(&interval.key(), SHARED_FACTOR, wanted)
     }
 
     /// Removes the ranges of a shard, so that its keys belong to the ring again. The ring partition
@@ -140,9 +164,9 @@ impl<'a> SplitBuilder<'a> {
     /// Returns [`SplitError::Joining`] if a replica is joining the ring partition.
     pub fn drop_deleted_shard(&mut self, routing: &[u8]) -> Result<(), SplitError> {
         let Ok(index) = self.next.course.splits.position(routing) else { return Ok(()) };
-        let ring = self.layout.partition_of(routing);
-        let state = self.in_new_epoch(ring)?;
-        self.record(ring, state);
+        let heir = self.layout.partition_without_ranges(routing);
+        let state = self.in_new_epoch(heir)?;
+        self.record(heir, state);
         for range in self.next.course.splits.shards.remove(index).ranges {
             self.next.course.shifts.remove(&range.partition);
             self.range_count -= 1;
@@ -190,23 +214,34 @@ impl<'a> SplitBuilder<'a> {
         Ok(partition)
     }
 
-    /// Moves a shard from its ring partition into one range, unless it is already split. Returns
-    /// the index of the shard.
-    fn take_from_ring(&mut self, routing: &Bytes, n: u8) -> Result<usize, SplitError> {
+    /// Gives a shard one range of its own, unless it is already split. Returns the index of the
+    /// shard.
+    fn take_shard(&mut self, routing: &Bytes, n: u8) -> Result<usize, SplitError> {
+        self.take_from(self.layout.partition_without_ranges(routing), routing, n)
+    }
+
+    /// Creates the entry `routing` with one range on the replicas of `parent`, unless it exists.
+    fn take_from(
+        &mut self,
+        parent: Partition,
+        routing: &Bytes,
+        n: u8,
+    ) -> Result<usize, SplitError> {
         let index = match self.next.course.splits.position(routing) {
             Ok(index) => return Ok(index),
             Err(index) => index,
         };
-        let ring = self.layout.partition_of(routing);
-        let state = self.in_new_epoch(ring)?;
-        let partition = self.allocate(ring.home())?;
-        let list = self.layout.preference_list(ring);
+        let state = self.in_new_epoch(parent)?;
+        let partition = self.allocate(parent.home())?;
+        let list = self.layout.preference_list(parent);
         let replicas = list.owners(usize::from(n.max(1)));
         self.record(partition, restricted_to(state.clone(), replicas));
-        self.record(ring, state);
+        self.record(parent, state);
         let (start, nodes, replicas) = (Bytes::new(), list.all().to_vec(), replicas.len() as u8);
         let ranges = vec![ShardRange { partition, start, nodes, replicas }];
-        let shard = SplitShard { routing: routing.clone(), wanted_replicas: n.max(1), ranges };
+        // A shard that leaves a shared range must not be narrowed before its bucket is examined.
+        let shard =
+            SplitShard { routing: routing.clone(), wanted_replicas: n.max(replicas), ranges };
         self.next.course.splits.shards.insert(index, shard);
         Ok(index)
     }

@@ -25,6 +25,9 @@ const REASSIGNMENT_DIVISOR: usize = 16;
 
 /// The desired number of metadata voters, if the cluster has enough members.
 const TARGET_VOTER_COUNT: usize = 7;
+/// The number of leading replicas that must be up before two of them swap places. The replica that
+/// moves up joins again, so it needs the other two as sources.
+const SWAP_SOURCES: usize = 3;
 
 /// A node's rebalance progress, as of the layout version in the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -166,6 +169,16 @@ fn remove_replica(
     replicas.iter().filter_map(place).chain(fallbacks.iter().filter(is_wanted).copied()).collect()
 }
 
+/// Returns the list in which `absent`, one of the leading replicas, has swapped places with a later
+/// node that leads the target. This is the only possible first step if no new node can replace it.
+fn demote(list: &[NodeId], absent: NodeId, target: &[NodeId]) -> Option<Vec<NodeId>> {
+    let slot = list.iter().take(SWAP_SOURCES).position(|node| *node == absent)?;
+    let leads_target = |at: &usize| target.iter().take(SWAP_SOURCES).any(|node| *node == list[*at]);
+    let mut next = list.to_vec();
+    next.swap(slot, (SWAP_SOURCES..list.len()).find(leads_target)?);
+    Some(next)
+}
+
 pub(super) struct NextLayoutBuilder<'a> {
     pub(super) layout: &'a Layout,
     pub(super) input: &'a StepInput<'a>,
@@ -252,9 +265,11 @@ impl<'a> NextLayoutBuilder<'a> {
         let replicas_of =
             |list: &[NodeId]| list[..list.len().min(self.max_replication_factor)].to_vec();
         let length_min = self.length_min.min(list.all().len());
-        for next in
-            after_removal.into_iter().chain(after_step).filter(|next| next.len() >= length_min)
-        {
+        let after_demotion = removed
+            .filter(|_| self.input.copies.first() < Some(&SWAP_SOURCES))
+            .and_then(|node| demote(list.all(), node, wanted.all()));
+        let candidates = after_removal.into_iter().chain(after_step).chain(after_demotion);
+        for next in candidates.filter(|next| next.len() >= length_min) {
             if replicas_of(&next) == replicas_of(list.all()) {
                 // Only fallback nodes change, so no new epoch is needed.
                 return self.set_list(partition, next);
@@ -332,8 +347,20 @@ impl<'a> NextLayoutBuilder<'a> {
                     .zip(&assignments.owners)
                     .all(|(place, slot)| *place == ProposedReplica::Kept(slot.node));
             joining.iter().all(has_learned)
-                && (is_same || assignments.next(&proposed_replicas, &progress, self.epoch).is_ok())
+                && (is_same
+                    || assignments
+                        .next(&proposed_replicas, &progress, self.epoch)
+                        .is_ok_and(|next| self.can_rejoin(&next)))
         })
+    }
+
+    /// Returns false if a replica moves up in the list, and would then need the data of a member
+    /// that is out. Such a replica could never count again.
+    fn can_rejoin(&self, next: &ReplicaAssignments) -> bool {
+        let mut sources: BTreeSet<NodeId> = next.before.iter().map(|it| it.node).collect();
+        let moves_up = next.newcomers().any(|it| sources.remove(&it.node));
+        let out = &self.absent - &self.lost;
+        !moves_up || sources.is_disjoint(&out) || next.is_enough(&(&sources - &out))
     }
 
     fn change(&mut self, partition: Partition, next: Vec<NodeId>) {

@@ -4,6 +4,7 @@
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_bytes::{ByteArray, ByteBuf, Bytes};
 
+use super::absences::Absences;
 use super::error::LayoutError;
 use super::layout::{Layout, LayoutVersion, Lists};
 use super::member::Member;
@@ -23,6 +24,8 @@ struct EncodedLayout<'a> {
     lists: &'a Bytes,
     #[serde(skip_serializing_if = "Option::is_none")]
     course: Option<&'a Rebalance>,
+    #[serde(skip_serializing_if = "Absences::is_empty")]
+    absences: &'a Absences,
     digest: &'a Bytes,
 }
 
@@ -38,6 +41,8 @@ struct UncheckedLayout {
     /// mismatch when it is present.
     #[serde(default)]
     course: Option<Rebalance>,
+    #[serde(default)]
+    absences: Absences,
     digest: ByteArray<16>,
 }
 
@@ -52,6 +57,7 @@ impl Serialize for Layout {
             members: self.members(),
             lists: Bytes::new(&lists),
             course: Some(self.course()).filter(|course| **course != Rebalance::default()),
+            absences: self.absences(),
             digest: Bytes::new(&digest),
         };
         encoded.serialize(serializer)
@@ -81,7 +87,8 @@ impl TryFrom<UncheckedLayout> for Layout {
         let cells = pairs.iter().map(|pair| u16::from_le_bytes(*pair)).collect();
         let lists = Lists { cells, rebalance: read.course.unwrap_or_default() };
         let (cluster, version, partitions) = (read.cluster, read.version, read.partitions);
-        let layout = Self::from_parts(cluster, version, partitions, read.members, lists)?;
+        let layout = Self::from_parts(cluster, version, partitions, read.members, lists)?
+            .with_absences(read.absences);
         if layout.digest() != *read.digest {
             return Err(LayoutError::Unsound("its checksum does not match its contents"));
         }

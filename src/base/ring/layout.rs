@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::absences::Absences;
 use super::error::LayoutError;
 use super::member::Member;
 use super::placement::{self, PlacementTable, VACANT};
@@ -53,6 +54,7 @@ pub struct Layout {
     lists: Vec<u16>,
     list_length: usize,
     rebalance: Rebalance,
+    absences: Absences,
     digest: [u8; 16],
 }
 
@@ -122,13 +124,31 @@ impl Layout {
             cells.resize(row_end, VACANT);
         }
         let version = LayoutVersion(version);
-        Self::from_parts(
-            self.cluster,
-            version,
-            self.partitions,
-            members,
-            Lists { cells, rebalance },
-        )
+        let lists = Lists { cells, rebalance };
+        let next = Self::from_parts(self.cluster, version, self.partitions, members, lists)?;
+        if self.absences.is_empty() {
+            return Ok(next);
+        }
+        let absences = Absences::carried_over(self, &next);
+        Ok(next.with_absences(absences))
+    }
+
+    /// Returns the state of absent members.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn absences(&self) -> &Absences {
+        &self.absences
+    }
+
+    /// Replaces the state of absent members in a layout that is not decided yet.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_absences(mut self, absences: Absences) -> Self {
+        if self.absences != absences {
+            self.absences = absences;
+            self.digest = self.compute_digest();
+        }
+        self
     }
 
     /// Returns the rebalance state.
@@ -324,6 +344,7 @@ impl Layout {
             lists,
             list_length,
             rebalance,
+            absences: Absences::default(),
             digest: [0; 16],
         };
         layout.check_rows()?;
@@ -394,6 +415,9 @@ impl Layout {
         if self.rebalance != Rebalance::default() {
             // Encoding cannot fail, because the value contains only numbers, IDs and strings.
             bytes.extend_from_slice(&encode_message(&self.rebalance).unwrap_or_default());
+        }
+        if !self.absences.is_empty() {
+            bytes.extend_from_slice(&encode_message(&self.absences).unwrap_or_default());
         }
         let sum = ::ring::digest::digest(&::ring::digest::SHA256, &bytes);
         let mut digest = [0; 16];

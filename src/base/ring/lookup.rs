@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::layout::Layout;
+use super::shared::{SharedInterval, UNSHARED_PREFIX, leading_bits};
 use super::splits::{ShardRange, ShardSegment, Splits};
 use super::token::{Partition, Token};
 
 /// The keys that a partition stores within its home.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PartitionBounds {
-    /// A ring partition, which stores an interval of routing keys.
+    /// A ring partition or a shared range, which stores an interval of routing keys.
     Ring {
         /// The first routing key.
         start: Vec<u8>,
@@ -121,10 +122,10 @@ impl Layout {
         self.splits().ring_partition(home, routing_key)
     }
 
-    /// Returns the range of an object key, or `None` if its shard is not split.
+    /// Returns the range of an object key, or `None` if its shard is in a ring partition.
     #[must_use]
     pub fn range_of_key(&self, routing: &[u8], key: &[u8]) -> Option<Partition> {
-        let shard = self.splits().shard(routing)?;
+        let shard = self.ranges_of_shard(routing)?;
         Some(shard.ranges.get(shard.index_of(key))?.partition)
     }
 
@@ -133,7 +134,7 @@ impl Layout {
     pub fn segment_of_key(&self, routing: &Bytes, key: &[u8]) -> ShardSegment {
         let shard = self.splits().shard(routing);
         shard.and_then(|shard| shard.segment(shard.index_of(key))).unwrap_or_else(|| ShardSegment {
-            partition: self.partition_of(routing),
+            partition: self.partition_of_key(routing, key),
             routing: routing.clone(),
             start: Bytes::new(),
             end: None,
@@ -152,7 +153,7 @@ impl Layout {
     /// Returns the partitions that store the rows of an index shard, apart from its extents.
     #[must_use]
     pub fn partitions_of_shard(&self, routing: &[u8]) -> Vec<Partition> {
-        match self.splits().shard(routing) {
+        match self.ranges_of_shard(routing) {
             Some(shard) => shard.ranges.iter().map(|range| range.partition).collect(),
             None => vec![self.partition_of(routing)],
         }
@@ -162,20 +163,49 @@ impl Layout {
     #[must_use]
     pub fn bounds(&self, partition: Partition) -> Option<PartitionBounds> {
         let splits = self.splits();
-        if let Some(&(shard, range)) = self.range_index().get(&partition) {
-            return splits.shards.get(shard)?.segment(range).map(PartitionBounds::Range);
-        }
-        self.ring_index(partition)?;
-        let (start, end) = splits.ring_bounds(partition);
-        let is_within = |first: Partition, routing: &[u8]| {
-            first.home() == partition.home()
-                && splits.ring_partition(partition.home(), routing) == partition
+        let Some(&(shard, range)) = self.range_index().get(&partition) else {
+            self.ring_index(partition)?;
+            let (start, end) = splits.ring_bounds(partition);
+            return Some(self.interval_bounds(partition.home(), start, end));
         };
-        let shards = splits.shards.iter().filter(|shard| {
-            shard.ranges.first().is_some_and(|first| is_within(first.partition, &shard.routing))
+        let shard = splits.shards.get(shard)?;
+        let Some(SharedInterval { home, start, end }) = SharedInterval::of_shard(shard) else {
+            return shard.segment(range).map(PartitionBounds::Range);
+        };
+        let start = if start == 0 { Vec::new() } else { start.to_be_bytes().to_vec() };
+        Some(self.interval_bounds(home, start, Some(end.to_be_bytes().to_vec())))
+    }
+
+    /// Works like [`Layout::bounds`] for the rows of index shards, which a ring partition leaves to
+    /// its shared range.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn index_bounds(&self, partition: Partition) -> Option<PartitionBounds> {
+        if self.ring_index(partition).is_none() {
+            return self.bounds(partition);
+        }
+        let (mut start, end) = self.splits().ring_bounds(partition);
+        if self.splits().shared_at(partition.home(), leading_bits(&start)).is_some() {
+            start = vec![UNSHARED_PREFIX, 0];
+        }
+        let has_keys = end.as_ref().is_none_or(|end| start < *end);
+        has_keys.then(|| self.interval_bounds(partition.home(), start, end))
+    }
+
+    fn interval_bounds(
+        &self,
+        home: Partition,
+        start: Vec<u8>,
+        end: Option<Vec<u8>>,
+    ) -> PartitionBounds {
+        let shards = self.splits().shards.iter().filter(|shard| {
+            shard.ranges.first().is_some_and(|first| first.partition.home() == home)
+                && SharedInterval::of_shard(shard).is_none()
+                && start[..] <= shard.routing[..]
+                && end.as_ref().is_none_or(|end| shard.routing[..] < end[..])
         });
         let split_shards = shards.map(|shard| shard.routing.clone()).collect();
-        Some(PartitionBounds::Ring { start, end, split_shards })
+        PartitionBounds::Ring { start, end, split_shards }
     }
 
     /// Returns how the bounds of partitions have changed since the layout `earlier`.
@@ -192,14 +222,19 @@ impl Layout {
         }
         for shard in &self.splits().shards {
             for range in shard.ranges.iter().filter(|it| !earlier.has_partition(it.partition)) {
-                let parent = earlier.partition_of_key(&shard.routing, &range.start);
+                let parent = match SharedInterval::of_shard(shard) {
+                    Some(it) => earlier.ring_partition_in(it.home, &it.start.to_be_bytes()),
+                    None => earlier.partition_of_key(&shard.routing, &range.start),
+                };
                 changes.created.push(Descent { partition: range.partition, parent });
             }
         }
         changes.changed.extend(changes.created.iter().flat_map(|it| [it.partition, it.parent]));
         for shard in &earlier.splits().shards {
             for range in shard.ranges.iter().filter(|it| !self.has_partition(it.partition)) {
-                changes.changed.extend([range.partition, self.partition_of(&shard.routing)]);
+                changes
+                    .changed
+                    .extend([range.partition, self.partition_of_key(&shard.routing, b"")]);
             }
         }
         changes

@@ -20,6 +20,7 @@
 //!    digests.
 //! 5. Decoding rejects bytes that are not a valid layout, and never panics.
 
+mod absences;
 mod encoding;
 mod error;
 mod fragments;
@@ -37,6 +38,7 @@ mod replica_placement;
 mod report;
 mod roster;
 mod share;
+mod shared;
 mod splits;
 mod tail;
 mod token;
@@ -45,6 +47,7 @@ mod vnodes;
 #[cfg(test)]
 mod property_tests;
 
+pub use absences::Absences;
 pub use error::LayoutError;
 pub use fragments::FragmentPlacement;
 pub use healing::{HealingState, OutMember};
@@ -58,6 +61,8 @@ pub use rebalance::{
     VoterSet,
 };
 pub use report::{LayoutReport, NodeReport, ReplicationFactorReport};
+pub(crate) use shared::SharedInterval;
+pub use shared::{SHARED_FACTOR, UNSHARED_PREFIX};
 pub use splits::{RANGES_MAX, ShardRange, ShardSegment, SplitShard, Splits, is_valid_boundary};
 pub use token::{Partition, PartitionCount, Token};
 

@@ -7,12 +7,16 @@
 
 use std::collections::BTreeMap;
 
+use super::error::LayoutError;
 use super::layout::Layout;
 use super::placement::{self, PlacementTable, VACANT};
 use super::preference::LIST_LENGTH_MAX;
+use super::rebalance::{LayoutDraft, Rebalance};
 use super::roster::Roster;
+use super::shared::SharedInterval;
 use super::splits::Splits;
 use super::token::Token;
+use crate::types::NodeId;
 
 /// The number of fallback nodes that placement gives a range.
 const FALLBACKS: usize = 4;
@@ -22,6 +26,7 @@ const FALLBACKS: usize = 4;
 struct RangeClass {
     replicas: usize,
     is_large: bool,
+    is_shared: bool,
 }
 
 impl Layout {
@@ -31,6 +36,40 @@ impl Layout {
     pub fn placed_splits(&self) -> Splits {
         place_ranges(&Roster::of(self.members()), self.splits())
     }
+
+    /// Returns the target of the running plan for a successor with `splits`, which may have new
+    /// ranges and other replica counts. All other ranges keep their targets. A range is not widened
+    /// onto an unavailable node, because the plan would wait for that node.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`LayoutError`] if `splits` is invalid.
+    #[doc(hidden)]
+    pub fn target_with(
+        &self,
+        splits: &Splits,
+        is_available: impl Fn(NodeId) -> bool,
+    ) -> Result<Self, LayoutError> {
+        let (target, mut splits) = (self.target(), splits.clone());
+        for range in splits.shards.iter_mut().flat_map(|shard| &mut shard.ranges) {
+            if let Some(planned) = target.range(range.partition) {
+                range.clone_from(planned);
+            }
+        }
+        let placed = place_ranges(&Roster::of(target.members()), &splits);
+        let stores = |node: &NodeId| target.member(*node).is_some_and(|it| it.capacity.owns());
+        let ranges = splits.shards.iter_mut().flat_map(|shard| &mut shard.ranges);
+        for (range, placed) in ranges.zip(placed.ranges()) {
+            let is_resized = range.replicas != placed.replicas
+                && placed.replica_nodes().iter().all(|node| is_available(*node));
+            match is_resized || !range.replica_nodes().iter().all(stores) {
+                true => range.clone_from(placed),
+                false => range.nodes.retain(stores),
+            }
+        }
+        let course = Rebalance { splits, ..Rebalance::default() };
+        target.succeeded(LayoutDraft { course, ..target.successor() })
+    }
 }
 
 /// Returns `splits` with all ranges placed on the nodes of `roster`.
@@ -38,7 +77,8 @@ pub(super) fn place_ranges(roster: &Roster, splits: &Splits) -> Splits {
     let mut classes: BTreeMap<RangeClass, Vec<(usize, usize)>> = BTreeMap::new();
     for (shard_index, shard) in splits.shards.iter().enumerate() {
         let replicas = usize::from(shard.wanted_replicas).min(roster.len()).min(LIST_LENGTH_MAX);
-        let class = RangeClass { replicas, is_large: shard.ranges.len() > 1 };
+        let is_shared = SharedInterval::of_shard(shard).is_some();
+        let class = RangeClass { replicas, is_large: shard.ranges.len() > 1, is_shared };
         let positions = (0..shard.ranges.len()).map(|range_index| (shard_index, range_index));
         classes.entry(class).or_default().extend(positions);
     }

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::error::LayoutError;
 use super::member::Member;
 use super::preference::{LIST_LENGTH_MAX, PreferenceList};
+use super::shared::{SharedInterval, leading_bits};
 use super::token::{Partition, PartitionCount, Token};
 use crate::types::NodeId;
 
@@ -176,7 +177,10 @@ impl SplitShard {
         {
             return Err(LayoutError::Unsound("a split shard has invalid range boundaries"));
         }
-        let home = initial.partition_of(Token::of(&self.routing));
+        let home = match SharedInterval::of_shard(self).filter(|_| others.is_empty()) {
+            Some(interval) => interval.home,
+            None => initial.partition_of(Token::of(&self.routing)),
+        };
         let has_valid_number =
             |range: &ShardRange| range.partition.home() == home && range.partition.is_range();
         if self.wanted_replicas == 0 || !self.ranges.iter().all(has_valid_number) {
@@ -246,8 +250,7 @@ impl Splits {
     /// the first bits of the key in reverse order, so the lower half keeps its number at a
     /// doubling.
     pub(super) fn ring_partition(&self, home: Partition, routing: &[u8]) -> Partition {
-        let byte = |index: usize| routing.get(index).copied().unwrap_or(0);
-        let bits = u16::from_be_bytes([byte(0), byte(1)]).reverse_bits();
+        let bits = leading_bits(routing).reverse_bits();
         Partition::in_home(home, bits & ((1 << self.doublings) - 1))
     }
 
