@@ -1,27 +1,40 @@
 //! The node-local state and placement lookups that all blob components share.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use quorate_base::codec::decode_format;
 use quorate_base::env::Clock;
-use quorate_base::types::{Code, ExtentId, NodeId};
+use quorate_base::types::{ByteCount, Code, ExtentId, NodeId};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{Coordinator, Level, ReplicaPlan, ReplicationError};
-use quorate_store::{Disks, Family};
+use quorate_store::{CheckedChunk, Disks, Family, StoreError};
 
+use super::disk_latency::LatencyMonitor;
 use super::error::BlobError;
 use super::extent::{BlobWriteParams, ErasureCoding, ExtentRecord, LOCAL_SLOT, Origin};
 use super::fetch_queue::{ExtentWriteHook, record_key};
+use super::fetch_throttle::{FetchPacer, FetchThrottle};
+
+/// Maximum number of fragments that are decoded concurrently, for this node and for its peers. Each
+/// needs about 1 MiB for each fragment of its code.
+const DECODERS_MAX: usize = 8;
 
 /// The dependencies and shared state of the blob components on one node.
 pub(super) struct BlobContext {
     pub(super) coordinator: Coordinator,
     pub(super) segments: Disks,
     pub(super) hook: Arc<ExtentWriteHook>,
+    pub(super) latency: Arc<LatencyMonitor>,
+    /// The operator's limit on fetched bytes per second, if any.
+    fetch_rate: Option<ByteCount>,
+    pub(super) fetch_pacer: FetchPacer,
+    pub(super) decoders: Semaphore,
     /// Queued extents whose last fetch failed, with the reason.
     pub(super) fetch_failures: Mutex<BTreeMap<ExtentId, FetchFailure>>,
     /// Extents that are being written on this node. A concurrent fragment rebuild must be excluded,
@@ -55,8 +68,13 @@ impl BlobContext {
         coordinator: Coordinator,
         segments: Disks,
         hook: Arc<ExtentWriteHook>,
+        fetch_rate: Option<ByteCount>,
     ) -> Self {
         Self {
+            latency: LatencyMonitor::new(Arc::clone(&coordinator.context().clock)),
+            fetch_rate,
+            fetch_pacer: FetchPacer::default(),
+            decoders: Semaphore::new(DECODERS_MAX),
             coordinator,
             segments,
             hook,
@@ -119,6 +137,23 @@ impl BlobContext {
     pub(super) fn has_extent(&self, extent: ExtentId) -> bool {
         let is_here = matches!(self.segments.find(extent, LOCAL_SLOT), Ok(Some(_)));
         is_here && !self.hook.is_suspect(extent)
+    }
+
+    /// Reads the first of `chunks`, and possibly more, from a local disk, and times that read. The
+    /// result is empty if this node does not store the extent.
+    pub(super) async fn read_chunks(
+        &self,
+        extent: ExtentId,
+        chunks: Range<u32>,
+    ) -> Vec<Result<CheckedChunk, StoreError>> {
+        let read =
+            self.segments.read_guarded(extent, LOCAL_SLOT, chunks, |disk| self.latency.begin(disk));
+        read.await.map_or_else(|error| vec![Err(error)], Option::unwrap_or_default)
+    }
+
+    /// Returns the throttle that currently applies to fetches.
+    pub(super) fn fetch_throttle(&self) -> FetchThrottle {
+        FetchThrottle { limit: self.fetch_rate, has_clients: !self.coordinator.peers().are_idle() }
     }
 
     /// Builds the record for sealing a full replica of a new extent.

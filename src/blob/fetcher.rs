@@ -16,9 +16,9 @@
 //! - *This node crashes during a fetch.* Unsealed chunks are discarded, and the fetch restarts.
 //! - *The extent is deleted during the fetch.* Its row is checked after the seal, and the bytes are
 //!   deleted again.
-//! - *A multi-terabyte disk must be refilled.* A few extents are fetched at a time, each through a
-//!   bounded window that drains at the speed of the local disk. The pauses between fetches grow
-//!   with client load.
+//! - *A multi-terabyte disk must be refilled.* A few extents per disk are fetched at a time, each
+//!   through a bounded window that drains at the speed of the local disk. The pauses between
+//!   fetches grow with client load.
 //! - *A suspect extent turns out to be intact*, for example after a cable or disk cache fault. All
 //!   local chunks are verified first, and an intact extent is not fetched.
 //! - *The local disk is nearly full.* Fetches may use one segment of the free space reserve. They
@@ -30,10 +30,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use tokio::sync::Semaphore;
 
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::{
-    Clock, Monotonic, NextStep, Step, Worker, deadline_in, log, metrics, probe, timeout_at,
+    Monotonic, NextStep, Step, Worker, deadline_in, log, metrics, probe, timeout_at,
 };
 use quorate_base::ring::{Epoch, Partition};
 use quorate_base::types::{ByteCount, ExponentialBackoff, ExtentId};
@@ -41,7 +42,9 @@ use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{
     DataPresence, KeyIntervals, ReadDetail, ReplicaSet, ReplicationError, TableId, scan_ranges,
 };
-use quorate_store::{Batch, Family, KeyRange, StoreError, Visit, has_unflagged_missing_extents};
+use quorate_store::{
+    Batch, Family, FamilyVersion, KeyRange, StoreError, Visit, has_unflagged_missing_extents,
+};
 
 use super::context::{BlobContext, FetchFailure};
 use super::erasure::FragmentRebuilder;
@@ -93,11 +96,11 @@ static FAILED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock
     )
 });
 
-/// Maximum number of concurrent fetches.
-const CONCURRENT_FETCHES_MAX: usize = 4;
+/// Maximum total size of the concurrent fetches, in KiB.
+const IN_FLIGHT_KIB_MAX: u32 = 512 << 10;
 
-/// Number of queue entries read per scan.
-const PAGE_SIZE: usize = 256;
+/// Number of queue entries read per scan, for each concurrent fetch.
+const PAGE_ENTRIES_PER_FETCH: usize = 64;
 
 /// Polling interval of the fetch queue.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -117,8 +120,9 @@ const LOSS_WARNING_DELAY: Duration = Duration::from_secs(60);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The retry state of a failed fetch.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Backoff {
+    entry: FetchEntry,
     at: Monotonic,
     wait: Duration,
     /// The state of the cluster before the fetch failed. The backoff applies only while that state
@@ -136,6 +140,14 @@ struct Sources {
 
 /// The retry state of each extent whose fetch failed.
 type Backoffs = BTreeMap<ExtentId, Backoff>;
+
+/// The result of the last pass over the fetch queue.
+#[derive(Default)]
+struct LastPass {
+    backoffs: Backoffs,
+    /// The version of the queue, if that version held only the extents in `backoffs`.
+    settled: Option<FamilyVersion>,
+}
 
 /// The outcome of one fetch.
 enum FetchOutcome {
@@ -161,7 +173,6 @@ pub struct ExtentFetcher {
     registrar: ExtentRegistrar,
     reader: BlobReader,
     rebuilder: FragmentRebuilder,
-    fetch_rate: Option<ByteCount>,
     /// A lock that every fetch in progress holds in shared mode.
     fetching: Arc<tokio::sync::RwLock<()>>,
 }
@@ -172,14 +183,12 @@ impl ExtentFetcher {
         registrar: &ExtentRegistrar,
         reader: &BlobReader,
         rebuilder: &FragmentRebuilder,
-        fetch_rate: Option<ByteCount>,
     ) -> Self {
         Self {
             context: Arc::clone(context),
             registrar: registrar.clone(),
             reader: reader.clone(),
             rebuilder: rebuilder.clone(),
-            fetch_rate,
             fetching: Arc::default(),
         }
     }
@@ -194,14 +203,14 @@ impl ExtentFetcher {
     /// Returns the minimum time for fetching `bytes` while the cluster is serving clients.
     #[must_use]
     pub fn min_fetch_time(&self, bytes: ByteCount) -> Duration {
-        FetchThrottle { limit: self.fetch_rate, has_clients: true }.min_duration(bytes)
+        FetchThrottle { has_clients: true, ..self.context.fetch_throttle() }.min_duration(bytes)
     }
 
     /// Returns the worker that processes the fetch queue.
     pub(super) fn worker(&self) -> Worker {
-        let step: Step<(Self, Backoffs)> =
-            |(fetcher, backoffs)| fetcher.run_step(backoffs).map(Some).boxed();
-        let state = (self.clone(), Backoffs::new());
+        let step: Step<(Self, LastPass)> =
+            |(fetcher, last)| fetcher.run_step(last).map(Some).boxed();
+        let state = (self.clone(), LastPass::default());
         Worker::new("extent fetcher", self.when_queued(), state, step)
             .counting("extents", || FETCHED.get())
     }
@@ -210,20 +219,35 @@ impl ExtentFetcher {
         NextStep::called(self.context.hook.queued()).within(POLL_INTERVAL).gathering(BATCH_DELAY)
     }
 
-    async fn run_step(&self, backoffs: &mut Backoffs) -> NextStep {
-        let fetched = self.fetch_queued(&self.context.clock(), backoffs).await;
-        if let Err(error) = &fetched {
-            log::error!(%error, "failed to process the fetch queue");
+    async fn run_step(&self, last: &mut LastPass) -> NextStep {
+        let version = self.context.coordinator.replica().rows().edition(Family::Fetches);
+        let is_unchanged = version.is_some() && version == last.settled;
+        let queued = match is_unchanged && last.backoffs.values().all(|it| self.is_waiting(it)) {
+            true => Ok(last.backoffs.len()),
+            false => self.fetch_queued(&mut last.backoffs).await,
+        };
+        last.settled =
+            version.filter(|_| queued.as_ref().is_ok_and(|it| *it == last.backoffs.len()));
+        match &queued {
+            Ok(queued) => self.update_gauges(*queued),
+            Err(error) => log::error!(%error, "failed to process the fetch queue"),
         }
-        self.when_queued().with_error_of(&fetched)
+        self.rebuilder.recheck_unconfirmed().await;
+        self.when_queued().with_error_of(&queued)
+    }
+
+    fn is_waiting(&self, backoff: &Backoff) -> bool {
+        backoff.at > self.context.clock().monotonic()
+            && backoff.sources == self.sources_of(&backoff.entry)
+    }
+
+    fn concurrency(&self) -> usize {
+        self.context.fetch_throttle().concurrency(self.context.segments.logs().len())
     }
 
     /// Makes one pass over the fetch queue, starting with the least redundant partitions.
-    async fn fetch_queued(
-        &self,
-        clock: &Arc<dyn Clock>,
-        backoffs: &mut Backoffs,
-    ) -> Result<(), ReplicationError> {
+    /// Returns the number of entries that remain.
+    async fn fetch_queued(&self, backoffs: &mut Backoffs) -> Result<usize, ReplicationError> {
         let has_queued = self.count_missing().await? > 0;
         let is_up = |node| !self.context.live_nodes(&[node]).is_empty();
         let layout = self.context.coordinator.layout().ok().filter(|_| has_queued);
@@ -238,28 +262,24 @@ impl ExtentFetcher {
             let mut from = has_queued.then(Vec::new);
             while let Some(start) = from {
                 let rows = self.context.coordinator.replica().rows();
-                let page = rows.scan_with(move |meta| read_queue_page(meta, start, PAGE_SIZE));
+                let size = PAGE_ENTRIES_PER_FETCH * self.concurrency();
+                let page = rows.scan_with(move |meta| read_queue_page(meta, start, size));
                 let (mut entries, next) = page.await?;
                 entries.retain(|entry| urgency_of(entry) == urgency);
-                let now = clock.monotonic();
-                let is_waiting = |entry: &FetchEntry| {
-                    let backoff = backoffs.get(&entry.extent);
-                    backoff.is_some_and(|it| it.at > now && it.sources == self.sources_of(entry))
+                let is_waiting = |it: &FetchEntry| {
+                    backoffs.get(&it.extent).is_some_and(|it| self.is_waiting(it))
                 };
                 let (waiting, due): (Vec<_>, Vec<_>) = entries.into_iter().partition(is_waiting);
                 let waiting = waiting.iter().filter_map(|it| backoffs.get_key_value(&it.extent));
-                next_backoffs.extend(waiting.map(|(extent, backoff)| (*extent, *backoff)));
+                next_backoffs.extend(waiting.map(|(extent, backoff)| (*extent, backoff.clone())));
                 self.fetch_all(due, backoffs, &mut next_backoffs).await?;
                 from = next;
             }
         }
-        if has_queued {
-            self.count_missing().await?;
-        }
+
         self.context.fetch_failures.lock().retain(|extent, _| next_backoffs.contains_key(extent));
         *backoffs = next_backoffs;
-        self.rebuilder.recheck_unconfirmed().await;
-        Ok(())
+        Ok(if has_queued { self.count_missing().await? } else { 0 })
     }
 
     fn sources_of(&self, entry: &FetchEntry) -> Sources {
@@ -273,7 +293,7 @@ impl ExtentFetcher {
     }
 
     /// Counts the queued extents and updates the gauges.
-    async fn count_missing(&self) -> Result<i64, StoreError> {
+    async fn count_missing(&self) -> Result<usize, StoreError> {
         let counted = self.context.coordinator.replica().rows().scan_with(|meta| {
             let mut queued = 0;
             meta.scan(Family::Fetches, &KeyRange::prefix([]), &mut |_, _| {
@@ -282,9 +302,13 @@ impl ExtentFetcher {
             })?;
             Ok(queued)
         });
+        counted.await.inspect(|queued| self.update_gauges(*queued))
+    }
+
+    fn update_gauges(&self, queued: usize) {
         let unreferenced = i64::try_from(self.context.hook.stranded.unreferenced()).unwrap_or(0);
         UNREFERENCED.set(unreferenced);
-        counted.await.inspect(|queued: &i64| MISSING.set((*queued - unreferenced).max(0)))
+        MISSING.set((i64::try_from(queued).unwrap_or(i64::MAX) - unreferenced).max(0));
     }
 
     fn record_success(&self, extent: ExtentId) {
@@ -388,33 +412,49 @@ impl ExtentFetcher {
         next_backoffs: &mut Backoffs,
     ) -> Result<(), ReplicationError> {
         let clock = &*self.context.coordinator.context().clock;
-        let mut due = due.into_iter();
+        let (mut due, concurrency) = (due.into_iter(), self.concurrency());
+        let window = &Semaphore::new(IN_FLIGHT_KIB_MAX as usize);
         let mut in_flight = FuturesUnordered::new();
         loop {
-            while in_flight.len() < CONCURRENT_FETCHES_MAX
+            while in_flight.len() < concurrency
                 && let Some(entry) = due.next()
             {
                 let sources = self.sources_of(&entry);
-                let fetch =
-                    async move { (entry.extent, sources, self.fetch_throttled(&entry).await) };
+                let fetch = async move {
+                    let _permit = window.acquire_many(self.expected_kib(&entry).await).await;
+                    (self.fetch_throttled(&entry).await, entry, sources)
+                };
                 in_flight.push(fetch);
             }
-            let Some((extent, sources, fetched)) = in_flight.next().await else { return Ok(()) };
+            let Some((fetched, entry, sources)) = in_flight.next().await else { return Ok(()) };
+            let extent = entry.extent;
             let FetchOutcome::Failed(failure) = fetched? else {
                 self.record_success(extent);
                 continue;
             };
             let waited = backoffs.get(&extent).map_or(Duration::ZERO, |backoffs| backoffs.wait);
             let wait = self.record_failure(extent, failure, waited);
-            next_backoffs.insert(extent, Backoff { at: deadline_in(clock, wait), wait, sources });
+            next_backoffs
+                .insert(extent, Backoff { entry, at: deadline_in(clock, wait), wait, sources });
         }
+    }
+
+    /// Returns the size of this node's part of an extent. An unreadable row counts as empty, because
+    /// its fetch fails at once.
+    async fn expected_kib(&self, entry: &FetchEntry) -> u32 {
+        let replica = self.context.coordinator.replica();
+        let stored = replica.fetch(&entry.row, entry.partition, ReadDetail::Record).await;
+        let row = stored.ok().and_then(|it| decode_format::<ExtentRow>(&it.record?).ok());
+        let bytes =
+            row.map_or(0, |row| row.length / row.coded.map_or(1, |it| it.code.data() as u64));
+        u32::try_from(bytes >> 10).unwrap_or(u32::MAX).min(IN_FLIGHT_KIB_MAX)
     }
 
     /// Fetches one extent and then pauses to limit the impact on clients.
     async fn fetch_throttled(&self, entry: &FetchEntry) -> Result<FetchOutcome, ReplicationError> {
         let clock = &*self.context.coordinator.context().clock;
         let (started, deadline) = (clock.monotonic(), deadline_in(clock, FETCH_TIMEOUT));
-        let fetched = timeout_at(clock, deadline, self.fetch(entry)).await;
+        let fetched = timeout_at(clock, deadline, Box::pin(self.fetch(entry))).await;
         let fetched = match fetched {
             Some(Ok(fetched)) => fetched,
             Some(Err(error @ ReplicationError::Store(StoreError::Stopped { .. }))) => {
@@ -430,13 +470,10 @@ impl ExtentFetcher {
             }
         };
         if let FetchOutcome::Done(bytes) = fetched {
-            let has_clients = !self.context.coordinator.peers().are_idle();
-            let throttle = FetchThrottle { limit: self.fetch_rate, has_clients };
-            // The concurrent fetches share the rate limit equally.
-            let pause = throttle.pause_after(
-                ByteCount(bytes * CONCURRENT_FETCHES_MAX as u64),
-                clock.monotonic().since(started),
-            );
+            let (throttle, now) = (self.context.fetch_throttle(), clock.monotonic());
+            let paced =
+                self.context.fetch_pacer.charge(started, throttle.min_duration(ByteCount(bytes)));
+            let pause = throttle.pause_for_clients(now.since(started)).max(paced.since(now));
             clock.sleep(pause + self.context.pause_after(0, 1)).await;
         }
         Ok(fetched)
@@ -465,10 +502,11 @@ impl ExtentFetcher {
         let row = decode_format::<ExtentRow>(&record)?;
         let is_live = row.state == ExtentState::Live;
         let length = self.rebuilder.local_length(entry.extent, &row);
+        let mut bytes = row.length;
         if is_live && self.verify_local(entry.extent, length).await? == DataPresence::Missing {
             let extent = row.named(entry.extent);
             let placed = PlacedExtent { extent, routing: entry.row.routing.clone() };
-            if let Err(error) = self.copy_extent(&placed, &row).await {
+            if let Err(error) = self.copy_extent(&placed, &row).await.map(|copied| bytes = copied) {
                 log::debug!(extent = %entry.extent, %error, "found no reachable intact copy of an extent");
                 self.context.hook.stranded.track(
                     (&entry.row, entry.row.partition(&*self.context.coordinator.layout()?)),
@@ -489,7 +527,7 @@ impl ExtentFetcher {
         }
         self.context.hook.clear_suspect(entry.extent);
         replica.refresh(&entry.row, entry.partition).await?;
-        Ok(FetchOutcome::Done(row.length))
+        Ok(FetchOutcome::Done(bytes))
     }
 
     /// Verifies that all chunks of an extent are stored locally and intact.
@@ -505,8 +543,9 @@ impl ExtentFetcher {
         }
     }
 
-    /// Copies an extent from nodes that have intact chunks, and seals it locally.
-    async fn copy_extent(&self, placed: &PlacedExtent, row: &ExtentRow) -> Result<(), BlobError> {
+    /// Copies an extent from nodes that have intact chunks, and seals it locally. Returns the
+    /// number of bytes that count toward the fetch rate.
+    async fn copy_extent(&self, placed: &PlacedExtent, row: &ExtentRow) -> Result<u64, BlobError> {
         if let Some(coded) = &row.coded {
             return self.rebuilder.rebuild_fragment(placed, row, coded).await;
         }
@@ -539,14 +578,13 @@ impl ExtentFetcher {
         if result.is_err() {
             self.context.segments.abandon(extent, LOCAL_SLOT);
         }
-        result
+        result.map(|()| length)
     }
 
     /// Returns how long background work should pause after a copy of `bytes` that lasted `elapsed`.
     /// The limits are the same as for repair.
     #[must_use]
     pub fn pause_after_copy(&self, bytes: ByteCount, elapsed: Duration) -> Duration {
-        let has_clients = !self.context.coordinator.peers().are_idle();
-        FetchThrottle { limit: self.fetch_rate, has_clients }.pause_after(bytes, elapsed)
+        self.context.fetch_throttle().pause_after(bytes, elapsed)
     }
 }

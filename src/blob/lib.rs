@@ -24,6 +24,7 @@
 //!   committed.
 //! - *The source of a read crashes or has a corrupt chunk.* The reader resumes at the same chunk on
 //!   the next replica.
+//! - *The source of a read is slow.* The reader also asks another replica, within a budget.
 //! - *A client reads slowly or stops reading.* The reader requests only the chunks that it can
 //!   buffer, so the client does not block other transfers. If the client stops reading, the
 //!   read-ahead buffer is dropped.
@@ -42,6 +43,7 @@ mod cached_read;
 mod compaction;
 mod compat;
 mod context;
+mod disk_latency;
 mod disk_recovery;
 mod erasure;
 mod error;
@@ -55,14 +57,17 @@ mod fetch_throttle;
 mod fetcher;
 mod flow_control;
 mod handoff;
-mod hot_ranges;
+mod hedging;
 mod lane;
 mod peer_query;
 mod probe;
 mod read_ahead;
+mod read_cache;
 mod reader;
 mod registrar;
 mod release;
+mod replica_stream;
+mod replicated_read;
 mod scrubber;
 mod server;
 mod service;
@@ -74,6 +79,7 @@ mod wire;
 mod writer;
 
 pub use availability::{Availability, ExtentHealth};
+pub use disk_latency::DiskLatency;
 pub use erasure::fragment_write_quorum;
 pub use error::BlobError;
 pub use exported_params::ExportedWriteParams;

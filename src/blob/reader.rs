@@ -1,36 +1,31 @@
-//! The blob reader. It streams verified chunks from one replica at a time, and fails over to the
-//! next replica on an error.
+//! The blob reader. It streams a body from the read cache, from the page cache, or from the nodes
+//! that store its extents.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::stream::BoxStream;
+use parking_lot::Mutex;
 
-use quorate_base::codec::encode_message;
-use quorate_base::env::{deadline_in, is_bulk, log, timeout_at};
-use quorate_base::types::{ByteCount, FailureCause, NodeId, ReplicaFailures};
-use quorate_cluster::tables::ReplicaPlan;
-use quorate_network::net::BulkStream;
-use quorate_store::StoreError;
+use quorate_base::env::is_bulk;
+use quorate_base::types::{ByteCount, DiskId};
 
 use super::cached_read::read_cached;
 use super::context::BlobContext;
+use super::disk_latency::DiskLatency;
 use super::erasure::{FragmentSource, deliver_erasure_coded};
 use super::error::BlobError;
-use super::extent::{CHUNK_BYTES, ExtentRef, LOCAL_SLOT, READ_BATCH_CHUNKS};
-use super::flow_control::{CreditSender, credit_limit};
-use super::hot_ranges::HotRanges;
+use super::extent::{CHUNK_BYTES, ExtentRef};
+use super::hedging::HedgePolicy;
 use super::read_ahead::{ChunkSender, ReadAhead, download_channel};
+use super::read_cache::{DirectRead, ReadCache};
 use super::registrar::ExtentRegistrar;
-use super::sink::{PlacedExtent, ReadProgress, Sink};
-use super::wire::{BLOB_SERVICE, BlobRequest, PieceHeader, STALL_MAX};
-
-/// Number of times that every source is tried before a read fails.
-const READ_ROUNDS: usize = 2;
+use super::replica_stream::ReplicaSource;
+use super::replicated_read::ReplicatedRead;
+use super::sink::{PlacedExtent, Sink};
 
 /// The component that reads extents from the nodes that store them. Cloning is cheap.
 #[derive(Clone)]
@@ -38,24 +33,48 @@ pub struct BlobReader {
     context: Arc<BlobContext>,
     registrar: ExtentRegistrar,
     read_ahead: Arc<ReadAhead>,
-    hot: Arc<HotRanges>,
+    cache: Arc<ReadCache>,
+    hedging: Arc<Mutex<HedgePolicy>>,
 }
 
 impl BlobReader {
-    /// Creates a reader whose downloads together buffer at most `read_ahead` bytes. The hot range
-    /// cache may use an additional half of that amount.
+    /// Creates a reader whose downloads together buffer at most `read_ahead` bytes. The read cache
+    /// initially gets an additional half of that amount.
     pub(super) fn new(
         context: &Arc<BlobContext>,
         registrar: &ExtentRegistrar,
         read_ahead: ByteCount,
     ) -> Self {
         let chunks = u32::try_from(read_ahead.0 / CHUNK_BYTES as u64).unwrap_or(u32::MAX);
+        let tasks = Arc::clone(&context.coordinator.context().tasks);
         Self {
             context: Arc::clone(context),
             registrar: registrar.clone(),
             read_ahead: ReadAhead::new(chunks),
-            hot: Arc::new(HotRanges::new(ByteCount(read_ahead.0 / 2))),
+            cache: Arc::new(ReadCache::new(context.clock(), tasks, ByteCount(read_ahead.0 / 2))),
+            hedging: Arc::default(),
         }
+    }
+
+    /// Sets the memory limit of the read cache. Zero disables the cache.
+    #[doc(hidden)]
+    pub fn set_cache_size(&self, size: ByteCount) {
+        self.cache.set_capacity(size);
+    }
+
+    /// Returns the memory that the read cache uses.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn cached_bytes(&self) -> ByteCount {
+        self.cache.used()
+    }
+
+    /// Returns the read latency of each local disk that was read recently. Call this every few
+    /// seconds, because it also ends the measuring periods.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn disk_latencies(&self) -> BTreeMap<DiskId, DiskLatency> {
+        self.context.latency.latencies()
     }
 
     /// Streams `range` of a body that consists of `extents`, each of which is stored on the
@@ -70,13 +89,13 @@ impl BlobReader {
         n: usize,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
+        let is_popular = self.cache.count_request(extents, &range);
         let (extents, range) = overlapping_extents(range, extents);
         let placed = extents.iter().map(|&extent| PlacedExtent {
             extent,
             routing: Bytes::copy_from_slice(extent.id.as_bytes()),
         });
-        let now = self.context.coordinator.context().clock.monotonic();
-        self.hot.read(extents, &range, now, || self.read_placed(placed.collect(), n, range.clone()))
+        self.cache.download(placed.collect(), range, is_popular, self.direct_read(n))
     }
 
     /// Streams `range` of an attached body, which is stored on the replicas of its object record.
@@ -89,8 +108,14 @@ impl BlobReader {
         n: usize,
         range: Range<u64>,
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
-        let read = || self.read_placed(vec![PlacedExtent { extent, routing }], n, range.clone());
-        self.hot.read(&[extent], &range, self.context.coordinator.context().clock.monotonic(), read)
+        let is_popular = self.cache.count_request(&[extent], &range);
+        let extents = VecDeque::from([PlacedExtent { extent, routing }]);
+        self.cache.download(extents, range, is_popular, self.direct_read(n))
+    }
+
+    fn direct_read(&self, n: usize) -> DirectRead {
+        let reader = self.clone();
+        Box::new(move |extents, range| reader.read_placed(extents, n, range))
     }
 
     /// Reads `range` of a body that consists of `extents`, from the page cache for as long as
@@ -169,160 +194,8 @@ impl BlobReader {
             let fragments = FragmentSource::new(&self.context, &self.registrar);
             return deliver_erasure_coded(fragments, placed, code, range, sink).await;
         }
-        let plan = self.context.plan(&placed.routing, n)?;
-        let mut progress = ReadProgress::new(placed.extent, range);
-        let mut failures = ReplicaFailures::default();
-        let mut failed_sources = FailedSources::default();
-        // On a node with several disks, one disk may hang while the node keeps running. The first
-        // local read therefore has a timeout, so that other nodes are tried before this read waits
-        // indefinitely.
-        let mut local_timeout = self.context.segments.are_several().then_some(STALL_MAX);
-        for node in self.sources(&plan, placed, n) {
-            let first_chunk = progress.next();
-            let result = if node == self.context.local_node() {
-                self.deliver_local(placed, &mut progress, sink, local_timeout.take()).await
-            } else {
-                self.deliver_remote(node, placed, &mut progress, sink).await
-            };
-            match result {
-                Ok(DeliveryOutcome::All) => return Ok(true),
-                Ok(DeliveryOutcome::SinkClosed) => return Ok(false),
-                Err(SourceError { reason, copy }) => {
-                    log::debug!(extent = %placed.extent.id, %node, reason, "extent read failed on one node; trying the next");
-                    let cause = match copy {
-                        CopyState::Damaged => FailureCause::Corrupt(reason),
-                        CopyState::Absent | CopyState::Unknown => FailureCause::Failed(reason),
-                    };
-                    failures.push(node, cause);
-                    if progress.next() != first_chunk {
-                        failed_sources.corrupt.clear();
-                    }
-                    failed_sources.record(node, copy);
-                }
-            }
-        }
-        let extent = placed.extent.id;
-        let reason = failures.render(&self.context.coordinator.peers().names());
-        if plan.keepers.all().iter().all(|node| failed_sources.contains(node)) {
-            return Err(BlobError::Nowhere { extent, reason });
-        }
-        Err(BlobError::Unreadable { extent, reason })
-    }
-
-    /// Returns the nodes to try, in order: the replicas (nearest first), then fallback nodes and
-    /// former replicas, and then the same list again.
-    fn sources(&self, plan: &ReplicaPlan, placed: &PlacedExtent, n: usize) -> Vec<NodeId> {
-        let mut replicas =
-            plan.nearest_first(self.context.local_node(), &**self.context.coordinator.peers());
-        if self.context.segments.is_out(placed.extent.id, LOCAL_SLOT) {
-            replicas.sort_by_key(|peer| *peer == self.context.local_node());
-        }
-        let once = [replicas, self.context.secondary_sources(plan, n)].concat();
-        std::iter::repeat_n(once, READ_ROUNDS).flatten().collect()
-    }
-
-    async fn deliver_local(
-        &self,
-        placed: &PlacedExtent,
-        progress: &mut ReadProgress,
-        sink: &mut Sink<'_>,
-        local_timeout: Option<Duration>,
-    ) -> Result<DeliveryOutcome, SourceError> {
-        let clock = &*self.context.coordinator.context().clock;
-        while let Some(first) = progress.next() {
-            // Each disk read fetches only a few chunks, which bounds memory use.
-            let batch = READ_BATCH_CHUNKS.min(progress.last + 1 - first);
-            let until = first + sink.capacity(batch).await.min(batch);
-            let read =
-                self.context.segments.read_many(progress.extent.id, LOCAL_SLOT, first..until);
-            let read = match local_timeout.map(|local_timeout| deadline_in(clock, local_timeout)) {
-                Some(deadline) => timeout_at(clock, deadline, read)
-                    .await
-                    .ok_or("the local disk read timed out")?,
-                None => read.await,
-            };
-            let chunks = read.map_err(|error| self.local_read_failure(placed, &error))?;
-            let Some(chunks) = chunks.filter(|chunks| !chunks.is_empty()) else {
-                self.registrar.report_missing(placed.extent.id, &placed.routing);
-                return Err(SourceError {
-                    reason: "extent not found".into(),
-                    copy: CopyState::Absent,
-                });
-            };
-            for chunk in chunks {
-                let (crc, payload) =
-                    chunk.map_err(|error| self.local_read_failure(placed, &error))?;
-                if !progress.forward((crc, payload), sink).await? {
-                    return Ok(DeliveryOutcome::SinkClosed);
-                }
-            }
-        }
-        Ok(DeliveryOutcome::All)
-    }
-
-    /// Converts a local read error, and queues the extent for repair if it is corrupt.
-    fn local_read_failure(&self, placed: &PlacedExtent, error: &StoreError) -> SourceError {
-        if !matches!(error, StoreError::Damaged { .. }) {
-            return error.to_string().into();
-        }
-        self.registrar.report_corrupt(placed.extent.id);
-        SourceError { reason: error.to_string(), copy: CopyState::Damaged }
-    }
-
-    async fn deliver_remote(
-        &self,
-        peer: NodeId,
-        placed: &PlacedExtent,
-        progress: &mut ReadProgress,
-        sink: &mut Sink<'_>,
-    ) -> Result<DeliveryOutcome, SourceError> {
-        let Some(first) = progress.next() else {
-            return Ok(DeliveryOutcome::All);
-        };
-        let (extent, last, routing) = (placed.extent.id, progress.last, placed.routing.clone());
-        let end = last.saturating_add(1);
-        let credit = credit_limit(first, &(first..end), sink).await;
-        let request = BlobRequest::Get { extent, first, last, room: credit, routing };
-        let header = encode_message(&request).map_err(|error| error.to_string())?;
-        let clock = &*self.context.coordinator.context().clock;
-        let deadline = deadline_in(clock, STALL_MAX);
-        let (transport, bytes) = (self.context.coordinator.transport(), progress.remaining_bytes());
-        let opened = transport.open_for(bytes, peer, BLOB_SERVICE, header.into(), deadline).await;
-        let BulkStream { sender, mut receiver } = opened.map_err(|error| error.to_string())?;
-        let mut credits = CreditSender::new(sender, credit..end).await;
-        while let Some(expected) = progress.next() {
-            if credits.extend_credit(expected, sink).await {
-                let deadline = deadline_in(clock, STALL_MAX);
-                timeout_at(clock, deadline, credits.send_credit())
-                    .await
-                    .ok_or("timed out sending flow control credit")?;
-            }
-            let mut pieces = Vec::with_capacity(2);
-            while pieces.len() < 2 {
-                let deadline = deadline_in(clock, STALL_MAX);
-                let piece = timeout_at(clock, deadline, receiver.next())
-                    .await
-                    .ok_or("timed out waiting for data")?
-                    .map_err(|error| error.to_string())?
-                    .ok_or("the stream ended early")?;
-                if pieces.is_empty() {
-                    check_header(&piece, expected)?;
-                }
-                pieces.push(piece);
-            }
-            let (payload, header) = (pieces.pop(), pieces.pop());
-            let (Some(payload), Some(header)) = (payload, header) else {
-                return Err("a chunk header or payload is missing".into());
-            };
-            let crc = match PieceHeader::decode(&header) {
-                Some(PieceHeader::Chunk { crc, .. }) if crc.matches(&payload) => crc,
-                _ => return Err("chunk checksum mismatch".into()),
-            };
-            if !progress.forward((crc, payload), sink).await? {
-                return Ok(DeliveryOutcome::SinkClosed);
-            }
-        }
-        Ok(DeliveryOutcome::All)
+        let source = ReplicaSource { context: &self.context, registrar: &self.registrar, placed };
+        ReplicatedRead::new(source, &self.hedging, n)?.deliver(range, sink).await
     }
 }
 
@@ -344,75 +217,6 @@ fn overlapping_extents(range: Range<u64>, extents: &[ExtentRef]) -> (&[ExtentRef
         last += 1;
     }
     (&extents[first..last], range.start - start..range.end.saturating_sub(start))
-}
-
-fn check_header(header: &[u8], expected: u32) -> Result<(), SourceError> {
-    match PieceHeader::decode(header) {
-        Some(PieceHeader::Chunk { number, .. }) if number == expected => Ok(()),
-        Some(PieceHeader::Missing) => {
-            Err(SourceError { reason: "extent not found".into(), copy: CopyState::Absent })
-        }
-        Some(PieceHeader::Damaged) => {
-            Err(SourceError { reason: "corrupt chunk".into(), copy: CopyState::Damaged })
-        }
-        _ => Err("unexpected chunk header".into()),
-    }
-}
-
-/// The reason why a read from one node failed.
-struct SourceError {
-    reason: String,
-    copy: CopyState,
-}
-
-/// The state of a node's copy, as far as a failed read revealed it.
-#[derive(Clone, Copy)]
-enum CopyState {
-    /// The node has no copy.
-    Absent,
-    /// The requested chunk is corrupt.
-    Damaged,
-    /// The node may have an intact copy.
-    Unknown,
-}
-
-/// The nodes that are known to be unable to provide the next chunk.
-#[derive(Default)]
-struct FailedSources {
-    absent: BTreeSet<NodeId>,
-    /// Nodes on which the next chunk is corrupt. Their later chunks may be intact.
-    corrupt: BTreeSet<NodeId>,
-}
-
-impl FailedSources {
-    fn record(&mut self, node: NodeId, copy: CopyState) {
-        match copy {
-            CopyState::Absent => drop(self.absent.insert(node)),
-            CopyState::Damaged => drop(self.corrupt.insert(node)),
-            CopyState::Unknown => {}
-        }
-    }
-
-    fn contains(&self, node: &NodeId) -> bool {
-        self.absent.contains(node) || self.corrupt.contains(node)
-    }
-}
-
-impl From<String> for SourceError {
-    fn from(reason: String) -> Self {
-        Self { reason, copy: CopyState::Unknown }
-    }
-}
-
-impl From<&str> for SourceError {
-    fn from(reason: &str) -> Self {
-        reason.to_owned().into()
-    }
-}
-
-enum DeliveryOutcome {
-    All,
-    SinkClosed,
 }
 
 #[cfg(test)]

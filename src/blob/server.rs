@@ -81,7 +81,10 @@ impl BlobServer {
                 let stopping = || HandlerError::Failed("the node is shutting down".to_owned());
                 BlobReply::Probed { states: states.ok_or_else(stopping)? }
             }
-            BlobRequest::Put { .. } | BlobRequest::Get { .. } | BlobRequest::Fragment { .. } => {
+            BlobRequest::Put { .. }
+            | BlobRequest::Get { .. }
+            | BlobRequest::Fragment { .. }
+            | BlobRequest::Decode(_) => {
                 return Err(rejected("this request must be sent on a bulk stream".into()));
             }
         };
@@ -105,6 +108,9 @@ impl BlobServer {
             }
             BlobRequest::Fragment { extent, stripes } => {
                 self.fragments.serve_fragment(extent, stripes, stream).await
+            }
+            BlobRequest::Decode(request) => {
+                Box::pin(self.fragments.serve_decoded(request, stream)).await
             }
             BlobRequest::PutWhole { .. }
             | BlobRequest::Holds { .. }
@@ -182,12 +188,7 @@ impl BlobServer {
             }
             let until =
                 last.saturating_add(1).min(number.saturating_add(READ_BATCH_CHUNKS)).min(credit);
-            let chunks =
-                match self.context.segments.read_many(extent, LOCAL_SLOT, number..until).await {
-                    Ok(Some(chunks)) if !chunks.is_empty() => chunks,
-                    Ok(_) => vec![],
-                    Err(error) => vec![Err(error)],
-                };
+            let chunks = self.context.read_chunks(extent, number..until).await;
             if chunks.is_empty() {
                 self.registrar.report_missing(extent, &routing);
                 let missing = PieceHeader::Missing.encode();

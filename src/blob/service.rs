@@ -76,7 +76,7 @@ struct Components {
 impl Blobs {
     /// Creates the service. Extents are stored in `segments` and placed by the layout of
     /// `coordinator`. `hook` is the write hook of the extent table. All downloads together buffer
-    /// at most `read_ahead` bytes, and the hot range cache may use an additional half of that
+    /// at most `read_ahead` bytes, and the read cache initially gets an additional half of that
     /// amount.
     #[must_use]
     pub fn new(
@@ -86,7 +86,8 @@ impl Blobs {
         settings: BlobRepairSettings,
         read_ahead: ByteCount,
     ) -> Self {
-        let context = Arc::new(BlobContext::new(coordinator.clone(), segments, hook));
+        let context =
+            Arc::new(BlobContext::new(coordinator.clone(), segments, hook, settings.fetch_rate));
         let registrar = ExtentRegistrar::new(&context);
         let reader = BlobReader::new(&context, &registrar, read_ahead);
         let fragments = FragmentSource::new(&context, &registrar);
@@ -94,13 +95,7 @@ impl Blobs {
         let components = Components {
             server: BlobServer::new(&context, &registrar, &fragments, &rebuilder),
             prober: ExtentProber::new(&context),
-            fetcher: ExtentFetcher::new(
-                &context,
-                &registrar,
-                &reader,
-                &rebuilder,
-                settings.fetch_rate,
-            ),
+            fetcher: ExtentFetcher::new(&context, &registrar, &reader, &rebuilder),
             scrub_interval: settings.scrub_interval,
             late_bodies: Arc::new(Semaphore::new(LATE_BODIES_MAX)),
             context,

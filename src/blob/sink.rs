@@ -115,8 +115,8 @@ impl ReadProgress {
         Ok(sink.accept(number, crc, payload, slice).await)
     }
 
-    /// Advances past the next chunk, and returns the part of it that is within the range.
-    pub(super) fn advance(&mut self, payload: &[u8]) -> Result<Range<usize>, String> {
+    /// Checks that `payload` is as long as the next chunk must be.
+    pub(super) fn check_length(&self, payload: &[u8]) -> Result<(), String> {
         let start = u64::from(self.next_chunk) * CHUNK_BYTES as u64;
         let expected_length = (self.extent.length - start).min(CHUNK_BYTES as u64);
         if payload.len() as u64 != expected_length {
@@ -126,8 +126,15 @@ impl ReadProgress {
                 payload.len()
             ));
         }
+        Ok(())
+    }
+
+    /// Advances past the next chunk, and returns the part of it that is within the range.
+    pub(super) fn advance(&mut self, payload: &[u8]) -> Result<Range<usize>, String> {
+        self.check_length(payload)?;
+        let start = u64::from(self.next_chunk) * CHUNK_BYTES as u64;
         let from = self.range.start.saturating_sub(start);
-        let to = (self.range.end - start).min(expected_length);
+        let to = (self.range.end - start).min(payload.len() as u64);
         let (Ok(from), Ok(to)) = (usize::try_from(from), usize::try_from(to)) else {
             return Err("the chunk is too large to fit in memory".into());
         };

@@ -49,9 +49,22 @@ pub(crate) enum BlobRequest {
     Fragment { extent: ExtentId, stripes: (u32, u32) },
     /// Queries the state of each of these extents on the node.
     Probe { extents: Vec<ExtentId> },
+    /// Decodes a fragment from the other fragments. The response consists of its chunks.
+    Decode(DecodeRequest),
 }
 
-/// A replica and the fragment that it stores, sent to detect duplicate fragments.
+/// The fragment that a peer is asked to decode.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct DecodeRequest {
+    pub(crate) extent: ExtentId,
+    pub(crate) fragment: u8,
+    /// The first stripe to decode.
+    pub(crate) first: u32,
+    /// The nodes that have reported a fragment, which the peer reads first.
+    pub(crate) holders: Vec<FragmentClaim>,
+}
+
+/// A replica and the fragment that it stores.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct FragmentClaim {
     pub(crate) node: NodeId,

@@ -7,7 +7,9 @@ use super::availability::LocalState;
 use super::extent::{ErasureCoding, ExtentRecord, ObjectName, Origin};
 use super::extent_row::ExtentRow;
 use super::fetch_queue::{FetchEntry, FetchReason, FetchRow};
-use super::wire::{BlobReply, BlobRequest, FragmentClaim, FragmentHeader, PieceHeader};
+use super::wire::{
+    BlobReply, BlobRequest, DecodeRequest, FragmentClaim, FragmentHeader, PieceHeader,
+};
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::Crc32c;
 use quorate_base::types::{ExtentId, NodeId};
@@ -51,6 +53,12 @@ fn requests_and_responses() {
             BlobRequest::Probe { extents: vec![extent, extent] },
             BlobRequest::Which { extent, rival: Some(FragmentClaim { node: NODE, fragment: 2 }) },
             BlobRequest::Fragment { extent, stripes: (3, 5) },
+            BlobRequest::Decode(DecodeRequest {
+                extent,
+                fragment: 1,
+                first: 4,
+                holders: vec![FragmentClaim { node: NODE, fragment: 2 }],
+            }),
         ],
     );
     messages(

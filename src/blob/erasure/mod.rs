@@ -27,8 +27,8 @@
 //! - *The node with a data fragment is down or slow, or its chunk is corrupt.* The reader requests
 //!   other fragments and decodes the missing chunks.
 //! - *A joining replica has no fragment.* It takes the fragment that no other replica has. It
-//!   copies that fragment from the leaving node if that node is up, and otherwise decodes it from k
-//!   other fragments ([`FragmentRebuilder`]).
+//!   copies that fragment from the leaving node if that node is up, and otherwise has a peer decode
+//!   it from k other fragments ([`FragmentRebuilder`]).
 //! - *A writer crashed before k fragments were sealed.* The extent cannot be decoded, and no object
 //!   record refers to it. A leaving node waits only until some replica has its fragment, and
 //!   garbage collection frees all fragments.
@@ -36,6 +36,7 @@
 //!   or for its rank among the replicas without a fragment. If they still choose the same fragment,
 //!   the replica that is later in the replica set switches to another fragment.
 
+mod delegation;
 mod kernel;
 mod read;
 mod rebuild;

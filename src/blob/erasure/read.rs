@@ -21,6 +21,7 @@ use crate::error::BlobError;
 use crate::extent::ExtentRef;
 use crate::peer_query::query_fragment;
 use crate::sink::{PlacedExtent, ReadProgress, Sink};
+use crate::wire::FragmentClaim;
 use quorate_base::codec::Crc32c;
 use quorate_base::env::{TaskHandle, blocking, deadline_in, probe, timeout_at};
 use quorate_base::types::{Code, FailureCause, NodeId, ReplicaFailures};
@@ -39,6 +40,12 @@ const WINDOWS_IN_FLIGHT_MAX: usize = 2;
 
 /// How long to wait for a response before further nodes are also queried.
 const HEDGE_DELAY: Duration = Duration::from_millis(300);
+
+/// The same delay for a rebuild, for which the load on the disks matters more than latency.
+const REBUILD_HEDGE_DELAY: Duration = Duration::from_secs(1);
+
+/// Number of stripes in a window of a rebuild. Each source then reads 1 MiB per request.
+const REBUILD_STRIPES: u32 = 4;
 
 /// Number of times that every node is tried before a read fails.
 const READ_ROUNDS: usize = 2;
@@ -69,6 +76,7 @@ pub(super) struct ErasureReader {
     extent: ExtentRef,
     pub(super) stripes: Stripes,
     sources: Mutex<Vec<Source>>,
+    hedge_delay: Duration,
 }
 
 /// Sends a range of an erasure-coded extent to `sink`. Returns false if the sink stops accepting
@@ -121,15 +129,14 @@ fn window_end(code: Code, stripes: u32, chunk: u32) -> u32 {
     (chunk / chunks + 1).saturating_mul(chunks)
 }
 
-/// Splits `stripes` into windows.
-pub(super) fn windows(code: Code, stripes: Range<u32>) -> Vec<Range<u32>> {
-    let step = window_stripes(code);
-    let begin = (stripes.start..stripes.end).step_by(step as usize);
-    begin.map(|first| first..first.saturating_add(step).min(stripes.end)).collect()
+/// Splits the `stripes` of a rebuild into windows.
+pub(super) fn rebuild_windows(stripes: Range<u32>) -> Vec<Range<u32>> {
+    let begin = stripes.clone().step_by(REBUILD_STRIPES as usize);
+    begin.map(|first| first..first.saturating_add(REBUILD_STRIPES).min(stripes.end)).collect()
 }
 
 impl ErasureReader {
-    pub(super) fn begin(
+    fn begin(
         fragments: FragmentSource,
         placed: &PlacedExtent,
         code: Code,
@@ -155,7 +162,26 @@ impl ErasureReader {
             extent: placed.extent,
             stripes: Stripes::new(code, placed.extent.length),
             sources,
+            hedge_delay: HEDGE_DELAY,
         })
+    }
+
+    /// Creates a reader for rebuilding a fragment.
+    pub(super) fn for_rebuild(
+        fragments: FragmentSource,
+        placed: &PlacedExtent,
+        code: Code,
+    ) -> Result<Self, BlobError> {
+        Ok(Self { hedge_delay: REBUILD_HEDGE_DELAY, ..Self::begin(fragments, placed, code)? })
+    }
+
+    /// Makes the reader query `holders` before all other nodes.
+    pub(super) fn prefer(&self, holders: &[FragmentClaim]) {
+        for source in self.sources.lock().iter_mut() {
+            source.fragment =
+                holders.iter().find(|it| it.node == source.node).map(|it| it.fragment);
+            source.is_deprioritized |= source.fragment.is_none();
+        }
     }
 
     /// Spawns a task that runs [`ErasureReader::read_data_chunks`]. The task reads regardless of
@@ -251,7 +277,8 @@ impl ErasureReader {
                 remaining = self.ordered_sources(wanted);
                 continue;
             }
-            match timeout_at(&*clock, deadline_in(&*clock, HEDGE_DELAY), requests.next()).await {
+            match timeout_at(&*clock, deadline_in(&*clock, self.hedge_delay), requests.next()).await
+            {
                 Some(Some((node, response))) => {
                     pending.retain(|source| source.node != node);
                     self.record_response(node, &response);

@@ -2,10 +2,13 @@
 //! other replica has, and copies or decodes it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use crate::context::BlobContext;
@@ -14,15 +17,16 @@ use crate::extent::{ErasureCoding, ExtentRecord, LOCAL_SLOT, extent_row};
 use crate::extent_row::{ExtentRow, ExtentState};
 use crate::peer_query::query_fragment;
 use crate::sink::PlacedExtent;
-use crate::wire::FragmentClaim;
+use crate::wire::{DecodeRequest, FragmentClaim};
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::{log, probe};
+use quorate_base::env::{log, metrics, probe};
 use quorate_base::types::{ExtentId, NodeId};
-use quorate_cluster::membership::Liveness;
+use quorate_cluster::membership::{Liveness, facts};
 use quorate_cluster::tables::{ReadDetail, ReplicaSet, ReplicationError};
 
-use super::read::{ErasureReader, windows};
-use super::source::FragmentSource;
+use super::delegation::DelegatedFragment;
+use super::read::{ErasureReader, rebuild_windows};
+use super::source::{FragmentSource, VerifiedChunk};
 use super::stripes::Stripes;
 
 /// Maximum number of attempts to select a fragment if another node concurrently takes the same one.
@@ -32,6 +36,27 @@ const SELECTION_ATTEMPTS_MAX: usize = 3;
 /// their fragment.
 const RECHECK_BATCH_SIZE: usize = 32;
 const UNCONFIRMED_MAX: usize = 100_000;
+
+/// Number of peers that are asked to decode a fragment before this node decodes it.
+const DELEGATIONS_MAX: usize = 2;
+
+static REBUILT: LazyLock<prometheus::IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_fragments_rebuilt_total",
+        "Number of fragments that this node restored. The method label is copied (another node had \
+         the fragment), peer (a peer decoded it) or local (this node decoded it).",
+        &["method"],
+    )
+});
+
+/// A fragment that is being written to the local disks.
+struct PartialFragment {
+    extent: ExtentId,
+    stripes: Stripes,
+    number: u8,
+    /// The stripes whose chunks have yet to be written.
+    missing: Range<u32>,
+}
 
 /// The known assignment of an extent's fragments to nodes.
 struct FragmentAssignment<'a> {
@@ -75,8 +100,10 @@ fn select_fragment(me: NodeId, assignment: &FragmentAssignment<'_>, stripes: Str
 pub(crate) struct FragmentRebuilder {
     context: Arc<BlobContext>,
     fragments: FragmentSource,
-    /// Extents for which some replicas have not yet reported their fragment.
-    unconfirmed: Arc<Mutex<BTreeSet<ExtentId>>>,
+    /// Extents for which some replicas have not yet reported their fragment, with those replicas.
+    unconfirmed: Arc<Mutex<BTreeMap<ExtentId, Vec<NodeId>>>>,
+    /// The number of delegated rebuilds, by which the peers take turns.
+    delegations: Arc<AtomicUsize>,
 }
 
 impl FragmentRebuilder {
@@ -85,6 +112,7 @@ impl FragmentRebuilder {
             context: Arc::clone(context),
             fragments: fragments.clone(),
             unconfirmed: Arc::default(),
+            delegations: Arc::default(),
         }
     }
 
@@ -116,21 +144,23 @@ impl FragmentRebuilder {
         }
     }
 
-    /// Copies or decodes a fragment of an extent, and seals it locally.
+    /// Copies or decodes a fragment of an extent, and seals it locally. Returns the number of
+    /// bytes that count toward the fetch rate.
     pub(crate) async fn rebuild_fragment(
         &self,
         placed: &PlacedExtent,
         row: &ExtentRow,
         coded: &ErasureCoding,
-    ) -> Result<(), BlobError> {
+    ) -> Result<u64, BlobError> {
         let extent = placed.extent.id;
         let Some(_write_guard) = self.context.begin_write(extent) else {
             let reason = "the extent is already being written on this node".to_owned();
             return Err(BlobError::Unreadable { extent, reason });
         };
         let replicas = self.effective_replicas(&placed.routing, coded.code.fragments())?;
+        let mut fetched = 0;
         for _ in 0..SELECTION_ATTEMPTS_MAX {
-            let reader = ErasureReader::begin(self.fragments.clone(), placed, coded.code)?;
+            let reader = ErasureReader::for_rebuild(self.fragments.clone(), placed, coded.code)?;
             let reported = reader.query_fragment_numbers().await;
             let has = |(node, reported): (&NodeId, &Result<Option<u8>, String>)| {
                 Some((*node, (*reported.as_ref().ok()?)?))
@@ -145,44 +175,111 @@ impl FragmentRebuilder {
                 unresponsive: &unresponsive,
             };
             let number = select_fragment(self.context.local_node(), &assignment, reader.stripes);
-            let stored = self.store_fragment(&reader, placed, row, number).await;
+            let stored = self.store_fragment(&reader, placed, (row, coded), number, &held).await;
             if stored.is_err() {
                 self.context.segments.abandon(extent, LOCAL_SLOT);
             }
-            stored?;
+            fetched += stored?;
             if !self.has_earlier_duplicate(extent, &replicas, number).await {
                 break;
             }
             probe::sometimes("a duplicate fragment is replaced");
         }
-        Ok(())
+        Ok(fetched)
     }
 
+    /// Obtains and seals the fragment `number`. `held` has the fragment that each node reported.
     async fn store_fragment(
         &self,
         reader: &ErasureReader,
         placed: &PlacedExtent,
-        row: &ExtentRow,
-        fragment: u8,
-    ) -> Result<(), BlobError> {
+        (row, coded): (&ExtentRow, &ErasureCoding),
+        number: u8,
+        held: &BTreeMap<NodeId, u8>,
+    ) -> Result<u64, BlobError> {
         let (extent, segments) = (placed.extent.id, self.context.segments.for_repairs());
-        let stopped = |error: quorate_store::StoreError| BlobError::Replication(error.into());
         // Check for free space first, to avoid transferring data that would be rejected.
-        segments.check_headroom(0).map_err(stopped)?;
-        let (stripes, wanted) = (reader.stripes, BTreeSet::from([fragment]));
-        let chunks = stripes.chunks(fragment);
-        for window in windows(stripes.code, 0..chunks) {
-            let first = window.start;
+        segments.check_headroom(0).map_err(ReplicationError::from)?;
+        let (stripes, me) = (reader.stripes, self.context.local_node());
+        let holders = held.iter().map(|(&node, &fragment)| FragmentClaim { node, fragment });
+        let holders: Vec<_> = holders.filter(|it| it.node != me).collect();
+        let is_copy = holders.iter().any(|it| it.fragment == number);
+        // Most chunks of a corrupt fragment can be read locally.
+        let is_patch = held.get(&me) == Some(&number)
+            && matches!(segments.find(extent, LOCAL_SLOT), Ok(Some(_)));
+        let mut partial =
+            PartialFragment { extent, stripes, number, missing: 0..stripes.chunks(number) };
+        if !is_copy && !is_patch {
+            self.delegate(&mut partial, coded, &holders).await?;
+            // A failed disk may hang, so it is the last source.
+            reader.prefer(&holders);
+        }
+        let (method, fetched, permit) = match (is_copy, partial.missing.is_empty()) {
+            (true, _) => ("copied", stripes.fragment_length(number), None),
+            (false, true) => ("peer", stripes.fragment_length(number), None),
+            (false, false) => ("local", row.length, self.context.decoders.acquire().await.ok()),
+        };
+        let wanted = BTreeSet::from([number]);
+        for window in rebuild_windows(partial.missing.clone()) {
             let mut found = reader.fetch(window, &wanted).await?;
-            for (number, (crc, chunk)) in (first..).zip(found.remove(&fragment).unwrap_or_default())
-            {
-                segments.append(extent, LOCAL_SLOT, number, crc, chunk).await.map_err(stopped)?;
+            for chunk in found.remove(&number).unwrap_or_default() {
+                self.append(&mut partial, chunk).await?;
             }
         }
-        let record = ExtentRecord { fragment, ..row.record(&placed.routing) };
+        drop(permit);
+        let record = ExtentRecord { fragment: number, ..row.record(&placed.routing) };
         let record =
             encode_format(&record).map_err(|error| reader.unreadable(error.to_string()))?;
-        segments.seal(extent, LOCAL_SLOT, chunks, record.into()).await.map_err(stopped)
+        let sealed = segments.seal(extent, LOCAL_SLOT, partial.missing.end, record.into()).await;
+        sealed.map_err(ReplicationError::from)?;
+        REBUILT.with_label_values(&[method]).inc();
+        Ok(fetched)
+    }
+
+    /// Writes as much of a fragment as peers decode. Only a local write can make this call fail.
+    async fn delegate(
+        &self,
+        partial: &mut PartialFragment,
+        coded: &ErasureCoding,
+        holders: &[FragmentClaim],
+    ) -> Result<(), BlobError> {
+        let mut peers: Vec<NodeId> = holders.iter().map(|it| it.node).collect();
+        peers.retain(|node| {
+            self.context.coordinator.peers().revision(*node) >= facts::LARGE_NODE_REVISION
+        });
+        let turn = self.delegations.fetch_add(1, Ordering::Relaxed) % peers.len().max(1);
+        peers.rotate_left(turn);
+        for peer in peers.into_iter().take(DELEGATIONS_MAX) {
+            if partial.missing.is_empty() || holders.len() < coded.code.data() {
+                break;
+            }
+            let (extent, fragment, first) = (partial.extent, partial.number, partial.missing.start);
+            let request = DecodeRequest { extent, fragment, first, holders: holders.to_vec() };
+            let mut transfer = DelegatedFragment::open(&self.context, peer, request).await;
+            while !partial.missing.is_empty()
+                && let Ok(stream) = &mut transfer
+            {
+                match stream.next(partial.missing.start, partial.stripes, coded).await {
+                    Ok(chunk) => self.append(partial, chunk).await?,
+                    Err(reason) => transfer = Err(reason),
+                }
+            }
+            if let Err(reason) = transfer {
+                log::debug!(%extent, %peer, reason, "a peer failed to decode a fragment");
+            }
+        }
+        Ok(())
+    }
+
+    async fn append(
+        &self,
+        partial: &mut PartialFragment,
+        (crc, chunk): VerifiedChunk,
+    ) -> Result<(), ReplicationError> {
+        let segments = self.context.segments.for_repairs();
+        segments.append(partial.extent, LOCAL_SLOT, partial.missing.start, crc, chunk).await?;
+        partial.missing.start += 1;
+        Ok(())
     }
 
     /// Returns whether an earlier replica in `replicas` has the same fragment. The query tells
@@ -195,27 +292,25 @@ impl FragmentRebuilder {
         fragment: u8,
     ) -> bool {
         let claim = Some(FragmentClaim { node: self.context.local_node(), fragment });
-        let (mut has_duplicate, mut all_responded) = (false, true);
-        let mut is_before = true;
-        for replica in replicas {
-            if *replica == self.context.local_node() {
-                is_before = false;
-                continue;
+        let me = self.context.local_node();
+        let query = |replica: NodeId| async move {
+            match replica == me
+                || self.context.coordinator.peers().liveness(replica) != Liveness::Down
+            {
+                true => (replica, query_fragment(&self.context, replica, extent, claim).await.ok()),
+                false => (replica, None),
             }
-            let is_up = self.context.coordinator.peers().liveness(*replica) != Liveness::Down;
-            let reported = match is_up {
-                true => query_fragment(&self.context, *replica, extent, claim).await.ok(),
-                false => None,
-            };
-            all_responded &= reported.is_some();
-            has_duplicate |= is_before && reported == Some(Some(fragment));
-        }
-        let mut unconfirmed = self.unconfirmed.lock();
-        match all_responded || unconfirmed.len() >= UNCONFIRMED_MAX {
-            true => unconfirmed.remove(&extent),
-            false => unconfirmed.insert(extent),
         };
-        has_duplicate
+        let reports = join_all(replicas.iter().copied().map(query)).await;
+        let silent: Vec<NodeId> =
+            reports.iter().filter(|it| it.1.is_none()).map(|it| it.0).collect();
+        let mut unconfirmed = self.unconfirmed.lock();
+        match silent.is_empty() || unconfirmed.len() >= UNCONFIRMED_MAX {
+            true => unconfirmed.remove(&extent),
+            false => unconfirmed.insert(extent, silent),
+        };
+        let mut earlier = reports.iter().take_while(|(replica, _)| *replica != me);
+        earlier.any(|(_, reported)| *reported == Some(Some(fragment)))
     }
 
     /// Returns whether `node` precedes this node in the extent's replica set.
@@ -251,7 +346,7 @@ impl FragmentRebuilder {
                 return Ok(());
             };
             let placed = PlacedExtent { extent: row.named(extent), routing: routing.clone() };
-            self.rebuild_fragment(&placed, &row, &coded).await
+            self.rebuild_fragment(&placed, &row, &coded).await.map(drop)
         };
         if let Err(error) = replaced.await {
             // The next scrub detects the duplicate again.
@@ -272,16 +367,22 @@ impl FragmentRebuilder {
         }
     }
 
-    /// Repeats the duplicate check for extents whose replicas did not all respond.
+    /// Repeats the duplicate check for extents of which a silent replica has returned or left.
     pub(crate) async fn recheck_unconfirmed(&self) {
-        let batch: Vec<ExtentId> =
-            self.unconfirmed.lock().iter().take(RECHECK_BATCH_SIZE).copied().collect();
-        for extent in batch {
-            if self.context.local_fragment_record(extent).is_none() {
-                self.unconfirmed.lock().remove(&extent);
-            }
+        for extent in self.take_due_rechecks() {
             self.check_for_duplicate(extent).await;
         }
+    }
+
+    fn take_due_rechecks(&self) -> Vec<ExtentId> {
+        let Ok(layout) = self.context.coordinator.layout() else { return Vec::new() };
+        let peers = self.context.coordinator.peers();
+        let is_down = |node: &NodeId| {
+            peers.liveness(*node) == Liveness::Down && layout.member(*node).is_some()
+        };
+        let mut unconfirmed = self.unconfirmed.lock();
+        let due = unconfirmed.extract_if(.., |_, silent| !silent.iter().all(is_down));
+        due.take(RECHECK_BATCH_SIZE).map(|(extent, _)| extent).collect()
     }
 
     /// Returns the number of this node's fragment in response to a peer's query. If the replica in

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::context::BlobContext;
-use crate::extent::{ExtentRef, LOCAL_SLOT};
+use crate::extent::ExtentRef;
 use crate::registrar::ExtentRegistrar;
 use crate::wire::{BLOB_SERVICE, BlobRequest, FragmentHeader, PieceHeader, STALL_MAX};
 use quorate_base::codec::{Crc32c, decode_message, encode_message};
@@ -76,12 +76,10 @@ impl FragmentSource {
         let mut chunks = Vec::new();
         let mut next = stripes.start;
         while next < end {
-            let read = self.context.segments.read_many(extent, LOCAL_SLOT, next..end).await;
-            let read = match read {
-                Ok(Some(read)) if !read.is_empty() => read,
-                Ok(_) => return Err(FragmentError::Absent),
-                Err(error) => vec![Err(error)],
-            };
+            let read = self.context.read_chunks(extent, next..end).await;
+            if read.is_empty() {
+                return Err(FragmentError::Absent);
+            }
             for chunk in read {
                 let chunk = chunk.map_err(|error| self.local_read_error(extent, next, &error))?;
                 chunks.push(chunk);

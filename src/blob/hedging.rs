@@ -1,0 +1,96 @@
+//! The hedging policy for reads of replicated bodies. It decides when a second replica is asked for
+//! a chunk, and which nodes are asked last. The module performs no I/O.
+//!
+//! # Failure handling
+//!
+//! - *One disk is slow.* Other replicas answer promptly. Such hedges are refunded, so the budget
+//!   does not run out, regardless of the share of reads that reach the slow disk.
+//! - *All disks are busy.* Hedges would add to the load. The delay grows, and the budget limits
+//!   them to one for every [`HEDGE_COST`] reads.
+//! - *A whole node is slow.* It loses several races in a row, and is then asked last for a while.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_base::env::Monotonic;
+use quorate_base::types::NodeId;
+
+/// The shortest hedge delay. A hard disk with a short queue answers within it.
+const DELAY_MIN: Duration = Duration::from_millis(50);
+const DELAY_MAX: Duration = Duration::from_millis(300);
+
+/// The changes of the delay after a slower and after a faster response. They balance when the delay
+/// is the 95th percentile of the response times.
+const DELAY_INCREASE: Duration = Duration::from_millis(19);
+const DELAY_DECREASE: Duration = Duration::from_millis(1);
+
+/// The number of reads that pay for one hedge.
+const HEDGE_COST: u32 = 10;
+
+/// The largest budget, which allows a burst of 32 hedges.
+const BUDGET_MAX: u32 = 32 * HEDGE_COST;
+
+/// The number of consecutive lost races after which a node is asked last for [`AVOIDANCE`].
+const LOSSES_MAX: u32 = 3;
+const AVOIDANCE: Duration = Duration::from_secs(5);
+
+/// The hedge delay, the budget and the slow nodes, as one gateway sees them.
+pub(super) struct HedgePolicy {
+    delay: Duration,
+    budget: u32,
+    /// Each node's number of consecutive lost races, and the time of the last one.
+    losses: BTreeMap<NodeId, (u32, Monotonic)>,
+}
+
+impl Default for HedgePolicy {
+    fn default() -> Self {
+        Self { delay: DELAY_MIN, budget: BUDGET_MAX, losses: BTreeMap::new() }
+    }
+}
+
+impl HedgePolicy {
+    /// Returns how long a read waits for a chunk before it asks another replica.
+    pub(super) const fn delay(&self) -> Duration {
+        self.delay
+    }
+
+    /// Adds the share of one read to the budget.
+    pub(super) fn count_read(&mut self) {
+        self.budget = BUDGET_MAX.min(self.budget + 1);
+    }
+
+    /// Pays for a hedge. Returns false if the budget is used up.
+    pub(super) fn try_hedge(&mut self) -> bool {
+        let left = self.budget.checked_sub(HEDGE_COST);
+        self.budget = left.unwrap_or(self.budget);
+        left.is_some()
+    }
+
+    /// Refunds a winning hedge if its `latency` shows that its disk was not busy.
+    pub(super) fn record_winning_hedge(&mut self, latency: Duration) {
+        if latency <= self.delay {
+            self.budget = BUDGET_MAX.min(self.budget + HEDGE_COST);
+        }
+    }
+
+    /// Records that `node` delivered a chunk first, `latency` after it was asked.
+    pub(super) fn record_response(&mut self, node: NodeId, latency: Duration) {
+        self.losses.remove(&node);
+        self.delay = match latency > self.delay {
+            true => DELAY_MAX.min(self.delay + DELAY_INCREASE),
+            false => DELAY_MIN.max(self.delay.saturating_sub(DELAY_DECREASE)),
+        };
+    }
+
+    /// Records that `node` was overtaken by a node that was asked later.
+    pub(super) fn record_loss(&mut self, node: NodeId, now: Monotonic) {
+        let losses = self.losses.get(&node).map_or(0, |(losses, _)| *losses);
+        self.losses.insert(node, (losses.saturating_add(1), now));
+    }
+
+    /// Returns whether `node` should be asked after the other replicas.
+    pub(super) fn avoids(&self, node: NodeId, now: Monotonic) -> bool {
+        let losses = self.losses.get(&node);
+        losses.is_some_and(|(losses, last)| *losses >= LOSSES_MAX && now.since(*last) < AVOIDANCE)
+    }
+}
