@@ -11,7 +11,9 @@
 use serde::Deserialize;
 
 use quorate_api::s3::IgnoredHeader;
+use quorate_base::types::ByteCount;
 
+use super::normalized::bytes;
 use super::oidc::OidcExtensions;
 use super::sections::Config;
 use super::values::{flag, list};
@@ -34,6 +36,8 @@ pub struct Extensions {
     pub s3: S3Extensions,
     /// Further keys of the `[oidc]` section.
     pub oidc: OidcExtensions,
+/// Further keys of the `[limits]` section.
+pub limits: LimitsExtensions,
 }
 
 /// Further keys of the `[s3]` section.
@@ -47,6 +51,15 @@ pub struct S3Extensions {
     /// Whether new buckets have ACLs disabled and public access blocked.
     #[serde(deserialize_with = "flag")]
     pub private_buckets: bool,
+}
+
+/// Further keys of the `[limits]` section.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct LimitsExtensions {
+/// Size of the cache for popular objects. If it is not set, it depends on the available memory.
+pub read_cache: Option<ByteCount>,
 }
 
 impl Extensions {
@@ -64,6 +77,7 @@ impl Extensions {
             ("s3.ignored_headers", names.join(", ")),
             ("s3.private_buckets", self.s3.private_buckets.to_string()),
             ("oidc.console_userinfo", self.oidc.console_userinfo.as_str().to_owned()),
+("limits.read_cache", self.limits.read_cache.map(bytes).unwrap_or_default()),
         ]
     }
 }

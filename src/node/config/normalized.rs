@@ -108,7 +108,7 @@ impl Config {
 
 /// Formats a size together with its exact byte count, because `1.8 TiB` alone does not show that
 /// the input was 2 TB.
-fn bytes(count: ByteCount) -> String {
+pub(super) fn bytes(count: ByteCount) -> String {
     match count.0 {
         0..1024 => count.to_string(),
         exact => format!("{count} ({exact} bytes)"),

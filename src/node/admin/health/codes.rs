@@ -145,6 +145,11 @@ health_codes! {
     DiskRetiring = "DISK_RETIRING", Warning,
         meaning: "A disk is being retired, and some of its data has not moved to other disks yet.",
         action: "Keep all nodes running. `quorate disk list` shows how much data remains.";
+    DiskSlow = "DISK_SLOW", Warning,
+        meaning: "Reads from a disk have been slow for at least a minute, because the disk is \
+            failing or overloaded. Clients are served from other replicas where possible.",
+        action: "Check the disk's load and SMART data, and the kernel log. If the disk is failing, \
+            run `quorate disk retire PATH`, or replace the node if it has no other disk.";
     DiskStopped = "DISK_STOPPED", Warning,
         meaning: "A write or fsync failed on a node. The node serves reads, but rejects writes until \
             it is restarted.",

@@ -16,6 +16,7 @@ pub(super) mod ranges;
 pub(super) mod repair;
 mod secrets;
 mod sites;
+mod slow_disks;
 mod targets;
 
 #[cfg(test)]
