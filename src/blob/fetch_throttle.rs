@@ -45,7 +45,7 @@ impl FetchThrottle {
     pub(super) fn concurrency(self, disks: usize) -> usize {
         let by_rate = self.limit.map_or(usize::MAX, |it| it.as_usize() / RATE_PER_FETCH.as_usize());
         let by_disks = if disks > 1 { disks.saturating_mul(FETCHES_PER_DISK) } else { 0 };
-by_disks.min(by_rate).clamp(FETCHES_MIN, FETCHES_MAX)
+        by_disks.min(by_rate).clamp(FETCHES_MIN, FETCHES_MAX)
     }
 
     /// Returns the minimum time for fetching `bytes` at the applicable rate limit.

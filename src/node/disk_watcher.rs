@@ -130,7 +130,7 @@ impl Node {
         let segments = self.blobs.segments();
         let measured = segments.measure_headroom();
         self.refresh_disk_state();
-self.publish_slow_disks();
+        self.publish_slow_disks();
         let space_check = measured.and_then(|()| segments.check_room_for_rows(0));
         let space_check = space_check.and_then(|()| segments.check_headroom(0));
         let rejected = self.recently_full(detector);

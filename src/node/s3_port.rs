@@ -47,9 +47,10 @@ impl S3Port {
         health: Arc<dyn Health>,
         federation: Arc<Federation>,
     ) -> Self {
-        let read_cache = extensions.limits.read_cache.unwrap_or_else(super::memory::default_block_cache);
-node.blobs.reader().set_cache_size(read_cache);
-if extensions.s3.private_buckets {
+        let read_cache =
+            extensions.limits.read_cache.unwrap_or_else(super::memory::default_block_cache);
+        node.blobs.reader().set_cache_size(read_cache);
+        if extensions.s3.private_buckets {
             node.registry().create_private_buckets();
         }
         let entropy = &node.environment().entropy;

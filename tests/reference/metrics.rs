@@ -47,7 +47,10 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
         "Anti-entropy and read repair",
         &["repair_", "read_repairs_", "partitions_proven", "tombstones_"],
     ),
-    ("Object data", &["extents_", "fetch", "fragments_", "reads_shared_", "read_cache_", "read_ahead_"]),
+    (
+        "Object data",
+        &["extents_", "fetch", "fragments_", "reads_shared_", "read_cache_", "read_ahead_"],
+    ),
     ("Data integrity", &["scrub", "inline_", "objects_at_risk", "lost_"]),
     ("Packing", &["pack"]),
     ("Re-encoding", &["reencod", "zone_unsafe_"]),

@@ -36,8 +36,8 @@ pub struct Extensions {
     pub s3: S3Extensions,
     /// Further keys of the `[oidc]` section.
     pub oidc: OidcExtensions,
-/// Further keys of the `[limits]` section.
-pub limits: LimitsExtensions,
+    /// Further keys of the `[limits]` section.
+    pub limits: LimitsExtensions,
 }
 
 /// Further keys of the `[s3]` section.
@@ -58,8 +58,8 @@ pub struct S3Extensions {
 #[serde(default)]
 #[non_exhaustive]
 pub struct LimitsExtensions {
-/// Size of the cache for popular objects. If it is not set, it depends on the available memory.
-pub read_cache: Option<ByteCount>,
+    /// Size of the cache for popular objects. If it is not set, it depends on the available memory.
+    pub read_cache: Option<ByteCount>,
 }
 
 impl Extensions {
@@ -77,7 +77,7 @@ impl Extensions {
             ("s3.ignored_headers", names.join(", ")),
             ("s3.private_buckets", self.s3.private_buckets.to_string()),
             ("oidc.console_userinfo", self.oidc.console_userinfo.as_str().to_owned()),
-("limits.read_cache", self.limits.read_cache.map(bytes).unwrap_or_default()),
+            ("limits.read_cache", self.limits.read_cache.map(bytes).unwrap_or_default()),
         ]
     }
 }

@@ -42,7 +42,11 @@ pub(super) fn keys_of(section: &str) -> Option<&'static [&'static str]> {
 
 /// Returns the section and the name of each key that [`Config`] does not hold.
 pub(super) fn extension_keys() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let extended = [("s3", fields_of::<S3Extensions>()), ("oidc", fields_of::<OidcExtensions>()), ("limits", fields_of::<LimitsExtensions>())];
+    let extended = [
+        ("s3", fields_of::<S3Extensions>()),
+        ("oidc", fields_of::<OidcExtensions>()),
+        ("limits", fields_of::<LimitsExtensions>()),
+    ];
     extended.into_iter().flat_map(|(section, keys)| keys.iter().map(move |key| (section, *key)))
 }
 

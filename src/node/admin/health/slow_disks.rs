@@ -20,62 +20,77 @@ const SLOW_DISKS: &str = "slow_disks";
 const PATH_BYTES_MAX: usize = 200;
 
 static READ_TIME: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-gauges("quorate_disk_read_microseconds",
-"Mean duration of the recent reads of object data from each disk, in microseconds. The \
-         folder label is the disk's directory.", &["folder"])
+    gauges(
+        "quorate_disk_read_microseconds",
+        "Mean duration of the recent reads of object data from each disk, in microseconds. The \
+         folder label is the disk's directory.",
+        &["folder"],
+    )
 });
 
 static SLOW: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-gauges("quorate_disk_slow",
-"Whether each working disk is persistently slow (1) or not (0). The folder label is the \
-         disk's directory.", &["folder"])
+    gauges(
+        "quorate_disk_slow",
+        "Whether each working disk is persistently slow (1) or not (0). The folder label is the \
+         disk's directory.",
+        &["folder"],
+    )
 });
 
 fn next_step(directory: &str) -> String {
-format!("check the disk's load and SMART data, and the kernel log; if the disk is failing, run \
-         'quorate disk retire {directory}', or replace the node if it has no other disk")
+    format!(
+        "check the disk's load and SMART data, and the kernel log; if the disk is failing, run \
+         'quorate disk retire {directory}', or replace the node if it has no other disk"
+    )
 }
 
 impl Node {
-/// Publishes the read latency of the working disks through metrics and gossip.
-pub(crate) fn publish_slow_disks(&self) {
-let (latencies, disks) = (self.blobs.reader().disk_latencies(), self.blobs.segments().facts());
-let mut slow = Vec::new();
-// Remove the series of disks that are no longer in use.
-READ_TIME.reset();
-SLOW.reset();
-for disk in disks.iter().filter(|disk| disk.figures.is_some()) {
-let (latency, directory) = (disk.id.and_then(|id| latencies.get(&id)), disk.folder.as_str());
-let is_slow = latency.is_some_and(|latency| latency.is_slow);
-SLOW.with_label_values(&[directory]).set(is_slow.into());
-slow.extend(is_slow.then_some(directory));
-if let Some(latency) = latency {
-let micros = i64::try_from(latency.mean.as_micros()).unwrap_or(i64::MAX);
-READ_TIME.with_label_values(&[directory]).set(micros);
-}
-}
-let first = slow.first().map(|it| if it.len() > PATH_BYTES_MAX { "FOLDER" } else { *it });
-let value = first.map(|first| format!("{} {first}", slow.len()));
-self.membership.gossip().publish(SLOW_DISKS, value.unwrap_or_default());
-}
+    /// Publishes the read latency of the working disks through metrics and gossip.
+    pub(crate) fn publish_slow_disks(&self) {
+        let (latencies, disks) =
+            (self.blobs.reader().disk_latencies(), self.blobs.segments().facts());
+        let mut slow = Vec::new();
+        // Remove the series of disks that are no longer in use.
+        READ_TIME.reset();
+        SLOW.reset();
+        for disk in disks.iter().filter(|disk| disk.figures.is_some()) {
+            let (latency, directory) =
+                (disk.id.and_then(|id| latencies.get(&id)), disk.folder.as_str());
+            let is_slow = latency.is_some_and(|latency| latency.is_slow);
+            SLOW.with_label_values(&[directory]).set(is_slow.into());
+            slow.extend(is_slow.then_some(directory));
+            if let Some(latency) = latency {
+                let micros = i64::try_from(latency.mean.as_micros()).unwrap_or(i64::MAX);
+                READ_TIME.with_label_values(&[directory]).set(micros);
+            }
+        }
+        let first = slow.first().map(|it| if it.len() > PATH_BYTES_MAX { "FOLDER" } else { *it });
+        let value = first.map(|first| format!("{} {first}", slow.len()));
+        self.membership.gossip().publish(SLOW_DISKS, value.unwrap_or_default());
+    }
 
-/// Adds the reason and the next step to a slow disk that has no other problem.
-pub(crate) fn describe_slow_disk(&self, mut disk: DiskInfo) -> DiskInfo {
-let latency = disk.id.and_then(|id| self.blobs.reader().disk_latencies().remove(&id));
-if let Some(latency) = latency.filter(|it| it.is_slow && disk.held.is_some() && disk.next.is_none()) {
-disk.reason = Some(format!("reads are slow: {} ms on average", latency.mean.as_millis()));
-disk.next = Some(next_step(&disk.folder));
-}
-disk
-}
+    /// Adds the reason and the next step to a slow disk that has no other problem.
+    pub(crate) fn describe_slow_disk(&self, mut disk: DiskInfo) -> DiskInfo {
+        let latency = disk.id.and_then(|id| self.blobs.reader().disk_latencies().remove(&id));
+        if let Some(latency) =
+            latency.filter(|it| it.is_slow && disk.held.is_some() && disk.next.is_none())
+        {
+            disk.reason =
+                Some(format!("reads are slow: {} ms on average", latency.mean.as_millis()));
+            disk.next = Some(next_step(&disk.folder));
+        }
+        disk
+    }
 }
 
 /// Returns a finding if `peer` is up and has a slow disk.
 pub(super) fn finding(peer: &PeerState) -> Option<Finding> {
-let value = peer.facts.get(SLOW_DISKS).filter(|_| peer.liveness == Liveness::Up)?;
-let ((count, directory), name) = (value.split_once(' ')?, name_of(peer));
-let more = if count == "1" { String::new() } else { format!(" ({count} of its disks are slow)") };
-Some(HealthCode::DiskSlow.finding(
-format!("reads from disk {directory} of node {name} are persistently slow{more}"),
-format!("on node {name}: {}", next_step(directory))))
+    let value = peer.facts.get(SLOW_DISKS).filter(|_| peer.liveness == Liveness::Up)?;
+    let ((count, directory), name) = (value.split_once(' ')?, name_of(peer));
+    let more =
+        if count == "1" { String::new() } else { format!(" ({count} of its disks are slow)") };
+    Some(HealthCode::DiskSlow.finding(
+        format!("reads from disk {directory} of node {name} are persistently slow{more}"),
+        format!("on node {name}: {}", next_step(directory)),
+    ))
 }

@@ -73,20 +73,26 @@ impl Disks {
         chunks: Range<u32>,
     ) -> Result<Option<Vec<Result<CheckedChunk, StoreError>>>, StoreError> {
         self.read_guarded(extent, fragment, chunks, drop).await
-}
+    }
 
-/// Behaves like [`Disks::read_many`], and calls `begin` before it accesses a disk. The guard that
-/// `begin` returns lives until the disk has answered, even if the read is cancelled.
-///
-/// # Errors
-/// Returns the same errors as [`SegmentLog::read_many`].
-#[doc(hidden)]
-pub async fn read_guarded<G: Send + 'static>(&self, extent: ExtentId, fragment: u8, chunks: Range<u32>, begin: impl FnOnce(DiskId) -> G) -> Result<Option<Vec<Result<CheckedChunk, StoreError>>>, StoreError> {
-let first = |it: CachedExtent| it.chunk(chunks.clone().next()?);
+    /// Behaves like [`Disks::read_many`], and calls `begin` before it accesses a disk. The guard that
+    /// `begin` returns lives until the disk has answered, even if the read is cancelled.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`SegmentLog::read_many`].
+    #[doc(hidden)]
+    pub async fn read_guarded<G: Send + 'static>(
+        &self,
+        extent: ExtentId,
+        fragment: u8,
+        chunks: Range<u32>,
+        begin: impl FnOnce(DiskId) -> G,
+    ) -> Result<Option<Vec<Result<CheckedChunk, StoreError>>>, StoreError> {
+        let first = |it: CachedExtent| it.chunk(chunks.clone().next()?);
         if let Some(chunk) = self.in_memory(extent, fragment).and_then(first) {
             return Ok(Some(vec![Ok(chunk)]));
         }
-        
+
         let key = FragmentKey { extent, fragment };
         let read = move |disks: &Self, disk| {
             let log = disks.with_slot(disk, |slot| slot.log.clone()).flatten();
@@ -97,32 +103,34 @@ let first = |it: CachedExtent| it.chunk(chunks.clone().next()?);
             Ok((!was_moved).then_some(read))
         };
         let disk = match &self.inner.topology {
-DiskTopology::Single(log) => Some(log.disk()),
-DiskTopology::Multiple(shared_index) => shared_index.find_disk(key)?,
-};
-let Some(disk) = disk else { return Ok(None) };
-let permit = self.acquire_read_permit(disk).await?;
-let guard = begin(disk);
-let work = move |disks: &Self| {
-let _permit = permit;
-let chunks = match &disks.inner.topology {
-DiskTopology::Single(_) => read(disks, disk),
-DiskTopology::Multiple(index) => with_current_disk(index, key, |disk| read(disks, disk)),
-};
-chunks.map(|chunks| (chunks, guard))
-};
-Ok(self.blocking(work).await?.0)
+            DiskTopology::Single(log) => Some(log.disk()),
+            DiskTopology::Multiple(shared_index) => shared_index.find_disk(key)?,
+        };
+        let Some(disk) = disk else { return Ok(None) };
+        let permit = self.acquire_read_permit(disk).await?;
+        let guard = begin(disk);
+        let work = move |disks: &Self| {
+            let _permit = permit;
+            let chunks = match &disks.inner.topology {
+                DiskTopology::Single(_) => read(disks, disk),
+                DiskTopology::Multiple(index) => {
+                    with_current_disk(index, key, |disk| read(disks, disk))
+                }
+            };
+            chunks.map(|chunks| (chunks, guard))
+        };
+        Ok(self.blocking(work).await?.0)
     }
 
     /// Acquires a read permit for `disk`. If the disk is offline and has no free permit, fails
     /// instead of waiting.
     async fn acquire_read_permit(&self, disk: DiskId) -> Result<OwnedSemaphorePermit, StoreError> {
         let limit = if self.are_several() { CONCURRENT_READS_MAX } else { SINGLE_DISK_READS_MAX };
-let all = || Arc::new(Semaphore::new(limit));
+        let all = || Arc::new(Semaphore::new(limit));
         let permits = Arc::clone(self.inner.reads.lock().entry(disk).or_insert_with(all));
         match self.online_log(disk) {
             Err(error) if self.are_several() => permits.try_acquire_owned().map_err(|_taken| error),
-_ => permits.acquire_owned().await.map_err(|_closed| StoreError::Stopping),
+            _ => permits.acquire_owned().await.map_err(|_closed| StoreError::Stopping),
         }
     }
 
