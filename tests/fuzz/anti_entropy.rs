@@ -35,6 +35,16 @@ fn requests() {
     let operations = [
         RepairOperation::Compare { roots: vec![TreeRoot { tree: TREE, root }], exchange: TIME },
         RepairOperation::Leaves { tree: TREE },
+        RepairOperation::Journal {
+            tree: TREE,
+            leaves: ByteBuf::from(vec![1; 128]),
+            from: Bytes::new(),
+        },
+        RepairOperation::Sample {
+            tree: TREE,
+            leaves: ByteBuf::from(vec![1; 128]),
+            keys: vec![Bytes::from_static(b"key")],
+        },
         RepairOperation::Keys {
             tree: TREE,
             leaves: ByteBuf::from(vec![0xff; 128]),
@@ -76,6 +86,7 @@ fn responses() {
                 watermark: TIME.into(),
                 missing: 1,
                 differing: vec![TREE],
+                has_journal: true,
                 quorum_status: state,
             },
             RepairReply::Keys { next: Some(Bytes::from_static(b"next")), unflagged: true },
@@ -84,6 +95,7 @@ fn responses() {
             RepairReply::ExchangeSummary { report },
             RepairReply::Fenced { oldest: Some(TIME) },
             RepairReply::StaleLayout { version: 3 },
+            RepairReply::Sample { remainders: ByteBuf::from(vec![1; 18]) },
         ],
     );
 }

@@ -172,6 +172,12 @@ impl LeafSet {
         self.0.iter().all(|word| *word == 0)
     }
 
+    /// Returns the lowest leaf of the set that is greater than `leaf`.
+    #[must_use]
+    pub fn first_after(&self, leaf: Leaf) -> Option<Leaf> {
+        (leaf.number() + 1..).map_while(Leaf::new).find(|next| self.contains(*next))
+    }
+
     /// Iterates over the leaves in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Leaf> + '_ {
         let numbers = 0..u16::try_from(Leaf::COUNT).unwrap_or(u16::MAX);
@@ -190,6 +196,14 @@ impl LeafSet {
         let (words, rest) = bytes.as_chunks::<8>();
         let words: &[[u8; 8]; WORDS] = words.try_into().ok()?;
         rest.is_empty().then(|| Self(words.map(u64::from_le_bytes)))
+    }
+}
+
+impl FromIterator<Leaf> for LeafSet {
+    fn from_iter<I: IntoIterator<Item = Leaf>>(leaves: I) -> Self {
+        let mut set = Self::default();
+        leaves.into_iter().for_each(|leaf| set.insert(leaf));
+        set
     }
 }
 

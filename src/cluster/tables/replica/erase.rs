@@ -8,7 +8,7 @@ use quorate_store::{Batch, Family, RowUpdate, Rows};
 use super::digest::{Digest, digest_of};
 use super::error::ReplicationError;
 use super::local::{Replica, row_hash};
-use super::row_format::{record_in, update_merkle_tree};
+use super::row_format::record_in;
 use super::row_key::RowKey;
 use super::table::TableId;
 
@@ -92,7 +92,7 @@ impl Replica {
             }
         }
         self.context.retire_row_actor((row.table, row_hash(&key)));
-        update_merkle_tree(batch, row, partition, (Some(value), None));
+        self.index_change(batch, row, partition, (Some(value), None));
         if let Some(hook) = self.write_hooks.get(&row.table) {
             hook.discard(row, record_in(value), batch);
         }

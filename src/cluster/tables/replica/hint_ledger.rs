@@ -137,6 +137,11 @@ impl HintLedger {
         self.totals.lock().by_target.clone()
     }
 
+    /// Returns whether the totals include estimates for hints that the last count may have missed.
+    pub(in crate::tables) fn has_estimates(&self) -> bool {
+        !self.totals.lock().recent.is_empty()
+    }
+
     /// Starts a count. The count must include all hints that exist so far. The ledger adds any
     /// later hints to the result of the count. Only one count may run at a time.
     pub(in crate::tables) fn begin_count(&self) {

@@ -71,7 +71,7 @@ impl KeyIntervals {
     /// Returns the intervals of a partition. They are empty if `layout` has no such partition.
     #[must_use]
     pub fn of(layout: &Layout, partition: Partition, table: TableId) -> Self {
-        let intervals = match layout.bounds(partition) {
+        let bounds = match table.is_index() { true => layout.index_bounds(partition), false => layout.bounds(partition).filter(|_| !partition.is_range()) }; let intervals = match bounds {
             Some(PartitionBounds::Range(segment)) => return Self::of_segment(&segment, table),
             Some(PartitionBounds::Ring { mut start, end, split_shards }) => {
                 let mut intervals = Vec::new();
@@ -107,6 +107,49 @@ impl KeyIntervals {
     #[must_use]
     pub fn stored_ranges(&self, from: &[u8]) -> Vec<KeyRange> {
         self.under(&self.home.to_be_bytes(), from)
+    }
+
+    /// Returns the home of the partition.
+    pub(in crate::tables) const fn home(&self) -> Partition {
+        self.home
+    }
+
+    /// Returns whether the partition stores `key`.
+    pub(in crate::tables) fn contains(&self, key: &[u8]) -> bool {
+        self.first_from(key) == Some(key)
+    }
+
+    /// Returns `key` if it is in an interval, and otherwise the start of the next interval.
+    pub(super) fn first_from<'a>(&'a self, key: &'a [u8]) -> Option<&'a [u8]> {
+        let is_before = |interval: &KeyRange| interval.end.as_deref().is_some_and(|end| end <= key);
+        let interval = self.intervals.get(self.intervals.partition_point(is_before))?;
+        Some(key.max(interval.start.as_slice()))
+    }
+
+    /// Visits the partition's keys under `prefix`, starting at the key `from`. The keys that
+    /// `visit` receives and seeks omit the prefix. Intervals without rows cost no seek.
+    pub(in crate::tables) fn scan_under(
+        &self,
+        meta: &dyn MetaStore,
+        (family, prefix): (Family, &[u8]),
+        from: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
+    ) -> Result<(), StoreError> {
+        let ranges = self.under(prefix, from);
+        let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else { return Ok(()) };
+        let span = KeyRange { start: first.start.clone(), end: last.end.clone() };
+        meta.scan(family, &span, &mut |key, value| {
+            let key = key.get(prefix.len()..).unwrap_or_default();
+            let next = match self.first_from(key) {
+                Some(first) if first == key => visit(key, value),
+                Some(first) => Visit::Seek(first.to_vec()),
+                None => Visit::Stop,
+            };
+            match next {
+                Visit::Seek(key) => Visit::Seek([prefix, &key].concat()),
+                next => next,
+            }
+        })
     }
 
     /// Returns the intervals from the key `from` on, with `prefix` before each key. Empty intervals

@@ -20,6 +20,7 @@ use quorate_base::env::probe;
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family, RowUpdate, Rows, StoreError};
 
+use super::activity::Activity;
 use super::digest::digest_of;
 use super::error::ReplicationError;
 use super::hint::HintRow;
@@ -29,7 +30,7 @@ use super::hooks::{
 use super::node_context::{CLOCK_DRIFT_MAX, NodeContext};
 use super::read::check_inline;
 use super::repair_queue::{ContestedRow, RepairQueue};
-use super::row_format::{RowFlags, record_in, stored_value, update_merkle_tree};
+use super::row_format::{RowFlags, record_in, stored_value};
 use super::row_key::RowKey;
 use super::status::LocalStatus;
 use super::table::{
@@ -83,6 +84,8 @@ pub struct Replica {
     pub(in crate::tables) corrupt_rows: RepairQueue<Partition>,
     /// Rows for which a promise or a fence blocks the value that other replicas hold.
     pub(in crate::tables) contested_rows: RepairQueue<ContestedRow>,
+    /// The partitions that have changed since this node started.
+    pub(in crate::tables) activity: Activity,
 }
 
 /// Returns the hash that identifies a row in this node's actor table.
@@ -157,6 +160,7 @@ impl Replica {
             local_status,
             corrupt_rows,
             contested_rows,
+            activity: Activity::default(),
         })
     }
 
@@ -306,6 +310,12 @@ impl Replica {
             })
             .await??;
         probe::crash_point("row durable");
+        // Only an exchange can still store rows of a deleted bucket.
+        if matches!(write.purpose, WritePurpose::Exchange { .. })
+            && self.is_bucket_deleted(write.row.table, &write.row.routing)
+        {
+            self.activity.request_sweep(write.partition);
+        }
         self.notify(write.row, changed).await?;
         Ok(written)
     }
@@ -404,7 +414,7 @@ impl Replica {
         let missing = self.run_write_hook(&change, &mut batch)? == DataPresence::Missing;
         let stored = stored_value(RowFlags { presence, missing, n: write.n }, &record);
         let partition = self.local_status.partition_now(write.row, write.partition);
-        update_merkle_tree(&mut batch, write.row, partition, (value, Some(&stored)));
+        self.index_change(&mut batch, write.row, partition, (value, Some(&stored)));
         batch.put(write.row.table.family(), key.clone(), stored);
         if write.row.table == TableId::Objects {
             match bytes {
@@ -458,7 +468,7 @@ impl Replica {
                 if missing != flags.missing {
                     let stored = stored_value(RowFlags { missing, ..flags }, record);
                     let partition = self.local_status.partition_now(row, partition);
-                    update_merkle_tree(&mut batch, row, partition, (Some(value), Some(&stored)));
+                    self.index_change(&mut batch, row, partition, (Some(value), Some(&stored)));
                     batch.put(row.table.family(), key.clone(), stored);
                 }
                 Ok::<_, ReplicationError>(RowUpdate { batch, outcome: () })
@@ -496,6 +506,9 @@ impl Replica {
     ) -> Result<(), ReplicationError> {
         if let (Some(watcher), Some(record)) = (self.watchers.get(&row.table), changed) {
             watcher(&row.sort, &record);
+            if row.table == TableId::Buckets {
+                self.activity.request_all_sweeps();
+            }
             self.rows.barrier().await?;
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! The local replica: this node's rows, their merge rules, the guards and write hooks that run on
 //! each change, and this node's Paxos acceptor state.
 
+pub(super) mod activity;
 pub(super) mod catch_up;
 pub(super) mod digest;
 pub(super) mod diverged;
@@ -10,6 +11,7 @@ pub(super) mod hint;
 pub(super) mod hint_ledger;
 pub(super) mod hooks;
 pub(super) mod inheritance;
+pub(super) mod journal;
 pub(super) mod key_intervals;
 pub(super) mod last_keys;
 pub(super) mod local;
@@ -18,6 +20,7 @@ pub(super) mod message;
 pub(super) mod mode;
 pub(super) mod node_context;
 pub(super) mod non_owned;
+pub(super) mod purge_index;
 pub(super) mod purge_watermarks;
 pub(super) mod read;
 pub(super) mod rebuild;
@@ -25,6 +28,7 @@ pub(super) mod repair_queue;
 pub(super) mod replica_set;
 pub(super) mod revision;
 pub(super) mod row_format;
+mod row_indexes;
 pub(super) mod row_key;
 pub(super) mod scan_codec;
 pub(super) mod slice_scan;

@@ -49,7 +49,7 @@ impl Repair {
         let (scope, me) = (self.scope(partition)?, self.me());
         let trees = self.read_trees(&scope).await?;
         let mut remaining = 0;
-        for &tree in trees.sums.keys() {
+        for &tree in trees.roots.keys() {
             if !scope.replica_set().is_owner(me, usize::from(tree.n)) {
                 remaining += self.hand_off_tree(&scope, tree).await?;
             }

@@ -37,10 +37,12 @@ pub(super) const BATCH_BYTES: usize = 1 << 20;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 /// An exchange in progress.
-struct ExchangeSession<'a> {
-    repair: &'a Repair,
-    scope: PartitionScope,
+pub(super) struct ExchangeSession<'a> {
+    pub(super) repair: &'a Repair,
+    pub(super) scope: PartitionScope,
     peer: NodeId,
+    /// Whether the peer's release has a journal.
+    peer_has_journal: bool,
     /// The exchange ID, which is unique on this node.
     exchange: HybridTime,
     /// The local purge watermark at the start of the exchange.
@@ -84,12 +86,13 @@ impl Repair {
             .then_some(ExchangeSummary { standing: quorum_status, pulled: report.pulled }))
     }
 
-    async fn run_exchange(
+    /// Works like [`Repair::exchange`], and also returns whether the peer counts toward quorums.
+    pub(super) async fn run_exchange(
         &self,
         scope: &PartitionScope,
         peer: NodeId,
     ) -> Result<(ExchangeReport, QuorumStatus), ReplicationError> {
-        let result = self.exchange_all(scope, peer).await;
+        let result = Box::pin(self.exchange_all(scope, peer)).await;
         let outcome = match &result {
             Ok((report, _)) if report.complete => "complete",
             Ok(_) => "incomplete",
@@ -116,15 +119,15 @@ impl Repair {
         let local_watermark = self.purge_watermarks(scope.partition);
         let partition = scope.partition;
         let trees = self.read_trees(scope).await?;
-        let roots = self.roots.of(partition, &trees.sums).into_iter();
-        let shared = roots.filter(|(tree, _)| tree.n >= min_factor);
-        let roots = shared.map(|(tree, root)| TreeRoot { tree, root }).collect();
+        let shared = trees.roots.iter().filter(|(tree, _)| tree.n >= min_factor);
+        let roots = shared.map(|(&tree, &root)| TreeRoot { tree, root }).collect();
         let operation = RepairOperation::Compare { roots, exchange };
         let (reply, _) = self.call(scope, peer, operation, Bytes::new()).await?;
         let RepairReply::Compared {
             watermark: peer_watermark,
             missing,
             differing: differing_trees,
+            has_journal,
             quorum_status,
         } = reply
         else {
@@ -140,21 +143,20 @@ impl Repair {
             repair: self,
             scope: scope.clone(),
             peer,
+            peer_has_journal: has_journal,
             exchange,
             local_watermark,
             remote_watermark: peer_watermark,
             report: ExchangeReport {
                 complete: true,
-                missing_local: self.hints.referenced(partition, trees.missing),
-                missing_remote: missing,
-                ..ExchangeReport::default()
+                missing_local: self.missing_rows(partition).await?,
+                missing_remote: missing, had_equal_watermarks: local_watermark == peer_watermark, ..ExchangeReport::default()
             },
         };
         let in_sync = differing_trees.is_empty() && local_watermark == peer_watermark;
         if !in_sync {
             for tree in differing_trees.into_iter().filter(|tree| tree.n >= min_factor) {
-                let local = trees.sums.get(&tree).cloned().unwrap_or_default();
-                session.sync_tree(tree, &local).await?;
+                session.sync_tree(tree).await?;
             }
             session.finish().await?;
         }
@@ -171,7 +173,7 @@ impl ExchangeSession<'_> {
         (self.local_watermark.of(tree.table), self.remote_watermark.of(tree.table))
     }
 
-    async fn send_request(
+    pub(super) async fn send_request(
         &self,
         operation: RepairOperation,
         attachment: Bytes,
@@ -190,19 +192,26 @@ impl ExchangeSession<'_> {
     }
 
     /// Synchronizes the rows of one tree.
-    async fn sync_tree(&mut self, tree: TreeId, local: &LeafSums) -> Result<(), ReplicationError> {
+    async fn sync_tree(&mut self, tree: TreeId) -> Result<(), ReplicationError> {
+        let local = &self.repair.read_leaves(&self.scope, tree).await?;
         let remote = self.leaves(tree).await?;
-        let leaves = local.differing(&remote);
-        let mut explained = leaves.is_empty();
+        let mut leaves = local.differing(&remote);
+        // If one side is empty, a scan reads nothing but differences.
+        if self.peer_has_journal && !leaves.is_empty() && !local.is_empty() && !remote.is_empty() {
+            leaves = Box::pin(self.search_journals(tree, (local, &remote))).await?;
+        }
+        if leaves.is_empty() {
+            return Ok(());
+        }
+        probe::sometimes("an exchange scans a partition");
+        metrics::DIFFERING_LEAVES.with_label_values(&["scan"]).inc_by(leaves.len() as u64);
+        let mut explained = false;
         let mut from = Some(Bytes::new());
         while let Some(start) = from {
             let (local, remote) = self.pages(tree, &leaves, start).await?;
             let differences = Differences::between(&local, &remote);
             explained |= !differences.is_empty() || differences.missing_on_one_side > 0;
-            if !differences.is_empty() {
-                self.pull(tree, differences.keys_to_pull()).await?;
-                self.push(tree, &differences).await?;
-            }
+            self.transfer(tree, &differences).await?;
             from = differences.next;
         }
         if !explained && self.are_sums_wrong(tree, &leaves, (local, &remote)).await? {
@@ -212,6 +221,16 @@ impl ExchangeSession<'_> {
             self.report.complete = false;
         }
         Ok(())
+    }
+
+    /// Transfers the differing rows in both directions.
+    pub(super) async fn transfer(
+        &mut self,
+        tree: TreeId,
+        differences: &Differences,
+    ) -> Result<(), ReplicationError> {
+        self.pull(tree, differences.keys_to_pull()).await?;
+        self.push(tree, differences).await
     }
 
     /// Fetches the peer's leaves of a tree.
@@ -232,8 +251,7 @@ impl ExchangeSession<'_> {
         leaves: &LeafSet,
         (local, remote): (&LeafSums, &LeafSums),
     ) -> Result<bool, ReplicationError> {
-        let trees = self.repair.read_trees(&self.scope);
-        let local_now = trees.await?.sums.remove(&tree).unwrap_or_default();
+        let local_now = self.repair.read_leaves(&self.scope, tree).await?;
         let remote_now = self.leaves(tree).await?;
         let is_untouched =
             |leaf| local_now.of(leaf) == local.of(leaf) && remote_now.of(leaf) == remote.of(leaf);
@@ -258,16 +276,21 @@ impl ExchangeSession<'_> {
             leaves: ByteBuf::from(leaves.encode()),
             from: from.clone(),
         };
+        Ok((local, self.request_page(operation, &from).await?))
+    }
+
+    /// Requests the page of row digests or journal entries that starts at `from`.
+    pub(super) async fn request_page(
+        &self,
+        operation: RepairOperation,
+        from: &Bytes,
+    ) -> Result<RowPage, ReplicationError> {
         let (reply, bytes) = self.send_request(operation, Bytes::new()).await?;
         let RepairReply::Keys { next, .. } = reply else { return Err(unexpected(&reply)) };
         // Reject a page that makes no progress, because it would be requested forever.
-        let forward = next.as_ref().is_none_or(|next| *next > from);
+        let forward = next.as_ref().is_none_or(|next| next > from);
         let remote = RowPage::decode(bytes, next).filter(|_| forward);
-        Ok((
-            local,
-            remote
-                .ok_or_else(|| unavailable("the peer sent a malformed page of rows".to_owned()))?,
-        ))
+        remote.ok_or_else(|| unavailable("the peer sent a malformed page of rows".to_owned()))
     }
 
     /// Fetches and merges the peer's records for these keys.

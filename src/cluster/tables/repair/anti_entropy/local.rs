@@ -8,16 +8,14 @@ use bytes::Bytes;
 
 use crate::tables::replica::digest::digest_of;
 use crate::tables::replica::key_intervals::{KeyIntervals, scan_ranges};
+use crate::tables::replica::purge_index::SelectedRows;
 use crate::tables::replica::row_format::{
     RowCounter, RowFlags, TreeEntry, contributions, parse_sum_key, record_in, sum_key, sums_prefix,
 };
-use crate::tables::replica::row_key::RowKey;
-use crate::tables::replica::table::{Presence, TableId};
+use crate::tables::replica::table::TableId;
 use quorate_base::merkle::{LeafSet, LeafSums, RowHash};
 use quorate_base::ring::Partition;
-use quorate_store::{
-    Family, KeyRange, MetaStore, StoreError, Visit, has_unflagged_missing_extents, next_prefix,
-};
+use quorate_store::{Family, KeyRange, MetaStore, StoreError, Visit, next_prefix};
 
 use super::diff::{RowDigest, RowPage};
 use super::message::TreeId;
@@ -37,8 +35,6 @@ pub(super) struct Trees {
     pub(super) sums: BTreeMap<TreeId, LeafSums>,
     /// The number of rows whose data is missing on this node.
     pub(super) missing: u64,
-    /// The number of tombstones.
-    pub(super) tombstones: u64,
     /// The tables that have at least one tombstone.
     pub(super) tables_with_tombstones: BTreeSet<TableId>,
 }
@@ -51,10 +47,10 @@ fn to_count(sum: u128) -> u64 {
 
 /// Reads the Merkle trees of a partition.
 pub(super) fn read_trees(meta: &dyn MetaStore, partition: Partition) -> Result<Trees, StoreError> {
-    let mut trees =
-        Trees { missing: has_unflagged_missing_extents(meta)?.into(), ..Trees::default() };
-    let everything = KeyRange { start: Vec::new(), end: None };
-    meta.scan(Family::Leaves, &everything, &mut |key, value| {
+    let mut trees = Trees::default();
+    // The keys of trees start with a table number, and the keys of other sums with a word.
+    let all_trees = KeyRange { start: Vec::new(), end: Some(vec![b' ']) };
+    meta.scan(Family::Leaves, &all_trees, &mut |key, value| {
         let Some((table, n, found, sum)) = parse_sum_key(key) else { return Visit::Next };
         match found.cmp(&partition) {
             Ordering::Less => Visit::Seek(sums_prefix(table, n, partition).to_vec()),
@@ -70,7 +66,6 @@ pub(super) fn read_trees(meta: &dyn MetaStore, partition: Partition) -> Result<T
                     }
                     TreeEntry::RowCounter(RowCounter::Missing) => trees.missing += to_count(amount),
                     TreeEntry::RowCounter(RowCounter::Tombstones) => {
-                        trees.tombstones += to_count(amount);
                         trees
                             .tables_with_tombstones
                             .extend((to_count(amount) > 0).then_some(table));
@@ -84,9 +79,9 @@ pub(super) fn read_trees(meta: &dyn MetaStore, partition: Partition) -> Result<T
     Ok(trees)
 }
 
-/// Returns the number of rows in a partition whose data is missing on this node.
+/// Returns the number of rows in a partition whose data is flagged as missing on this node.
 pub(super) fn read_missing(meta: &dyn MetaStore, partition: Partition) -> Result<u64, StoreError> {
-    let mut missing = u64::from(has_unflagged_missing_extents(meta)?);
+    let mut missing = 0;
     for n in 1..=REPLICATION_FACTOR_MAX {
         let key =
             sum_key(TableId::Extents, n, partition, TreeEntry::RowCounter(RowCounter::Missing));
@@ -129,7 +124,7 @@ pub(super) fn read_page(
     Ok(page)
 }
 
-fn hash_of(table: TableId, key: &[u8]) -> Option<RowHash> {
+pub(super) fn hash_of(table: TableId, key: &[u8]) -> Option<RowHash> {
     let (routing, sort) = key.split_at_checked(table.routing_length(key.len())?)?;
     Some(RowHash::of(routing, sort))
 }
@@ -171,42 +166,26 @@ pub(super) fn compute_corrections(
     Ok(keyed.map(|((n, sum), amount)| (sum_key(table, n, partition, sum), amount)).collect())
 }
 
-/// A page of purgeable rows with their records, and the key at which to continue.
-pub(super) type PurgeablePage = (Vec<(RowKey, Bytes)>, Option<Bytes>);
-
-/// Reads a page of a partition's tombstones and of rows that belong to deleted buckets, starting at
-/// the key `from`.
-pub(super) fn read_purgeable(
+/// Reads a page of the rows that belong to deleted buckets, starting at the key `from`. Each index
+/// shard of another bucket costs one seek.
+pub(super) fn read_deleted_buckets(
     meta: &dyn MetaStore,
     (keys, table): (&KeyIntervals, TableId),
     from: &[u8],
     is_bucket_deleted: &dyn Fn(&[u8]) -> bool,
-) -> Result<PurgeablePage, StoreError> {
-    const ROWS_MAX: usize = 512;
-    let (mut purgeable, mut next) = (Vec::new(), None);
-    let mut visited = 0;
-    // The rows of a bucket are adjacent, so cache the last lookup.
-    let mut last = (Bytes::new(), false);
-    let mut in_deleted_bucket = |key: &Bytes| {
-        let length = table.routing_length(key.len()).unwrap_or_default();
-        if last.0.is_empty() || !key.starts_with(&last.0) {
-            last = (key.slice(..length), is_bucket_deleted(&key[..length]));
-        }
-        last.1
-    };
-    scan_ranges(meta, table.family(), &keys.stored_ranges(from), &mut |key, value| {
-        let key = Bytes::copy_from_slice(key.get(4..).unwrap_or_default());
-        if visited >= PAGE_ROWS_VISITED_MAX || purgeable.len() >= ROWS_MAX {
-            next = Some(key);
+) -> Result<SelectedRows, StoreError> {
+    let mut page = SelectedRows::default();
+    keys.scan_under(meta, (table.family(), &keys.home().to_be_bytes()), from, &mut |key, _| {
+        if !page.admits(key) {
             return Visit::Stop;
         }
-        visited += 1;
-        if (RowFlags::of(value).presence == Presence::Deleted || in_deleted_bucket(&key))
-            && let Some(row) = RowKey::parse(table, &key)
-        {
-            purgeable.push((row, Bytes::copy_from_slice(record_in(value))));
+        let routing = table.routing_length(key.len()).and_then(|length| key.get(..length));
+        let Some(routing) = routing else { return Visit::Next };
+        if !is_bucket_deleted(routing) {
+            return next_prefix(routing).map_or(Visit::Stop, Visit::Seek);
         }
+        page.push(table, key);
         Visit::Next
     })?;
-    Ok((purgeable, next))
+    Ok(page)
 }

@@ -75,6 +75,11 @@ pub(crate) enum RepairOperation {
     Leaves { tree: TreeId },
     /// Returns the row digests in these leaves, starting at the key `from`.
     Keys { tree: TreeId, leaves: ByteBuf, from: Bytes },
+    /// Returns the journal entries in these leaves as [`RepairReply::Keys`], starting at the
+    /// position `from`.
+    Journal { tree: TreeId, leaves: ByteBuf, from: Bytes },
+    /// Returns the digests of these rows, and the sums of these leaves without those rows.
+    Sample { tree: TreeId, leaves: ByteBuf, keys: Vec<Bytes> },
     /// Returns the records of these rows, as many as fit in one response.
     Records { tree: TreeId, keys: Vec<Bytes> },
     /// Merges these records. The attachment holds their inline bytes.
@@ -155,6 +160,9 @@ pub(crate) struct ExchangeReport {
     pub(crate) pushed: u64,
     /// The number of rows erased on either side because the other side had purged them.
     pub(crate) erased: u64,
+/// Whether both sides had the same purge watermarks at the start. Only the initiator uses this.
+#[serde(skip)]
+pub(crate) had_equal_watermarks: bool,
 }
 
 /// The result of a complete exchange with another replica.
@@ -176,10 +184,15 @@ pub(crate) enum RepairReply {
         watermark: PurgeWatermarks,
         missing: u64,
         differing: Vec<TreeId>,
+        /// Whether the responder understands `Journal` and `Sample` requests.
+        #[serde(default, rename = "j")]
+        has_journal: bool,
         #[serde(default = "counted")]
         #[serde(rename = "standing")]
         quorum_status: QuorumStatus,
     },
+    /// The sums of the leaves without the requested rows. The attachment holds the row digests.
+    Sample { remainders: ByteBuf },
     /// The attachment holds the leaves.
     Leaves,
     /// The attachment holds the row digests, and `next` is the start of the next page. If

@@ -74,3 +74,29 @@ pub(super) static PURGE_BLOCKED: LazyLock<IntGauge> = LazyLock::new(|| {
          or a node that may hold hints is down, and 0 otherwise.",
     )
 });
+
+pub(super) static DIFFERING_LEAVES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    metrics::counters(
+        "quorate_repair_differing_leaves_total",
+        "Number of Merkle leaves that differed in the exchanges that this node started. The how \
+         label is waiting (a write was in flight), journal (the journal named the rows) or scan \
+         (the replicas scanned the partition).",
+        &["how"],
+    )
+});
+
+pub(super) static INDEX_CORRECTIONS: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_repair_index_corrections_total",
+        "Number of rows whose entries in the indexes of repair and purging were missing or wrong. \
+         This includes the tombstones that an older release wrote.",
+    )
+});
+
+pub(super) static PARTITIONS_CHECKED: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_repair_partitions_checked_total",
+        "Number of partitions whose Merkle leaves and indexes this node has checked against its \
+         rows.",
+    )
+});

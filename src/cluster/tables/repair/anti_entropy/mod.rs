@@ -1,12 +1,12 @@
 //! Anti-entropy with Merkle trees (Dynamo §4.7). Replicas compare their data, transfer the
 //! differences, and verify that they are in sync. An *exchange* synchronizes two replicas of a
-//! partition. A *repair round* consists of one exchange for every pair of replicas.
+//! partition. In a *repair round*, one replica is the [`hub`] and runs exchanges with all others.
 //!
 //! # Invariants
-//! 1. A partition is verified as of time T only if every pair of its replicas completed an exchange
-//!    that started after T. The exchange must cover both directions, every table, and the object
-//!    data. A purge requires only the rows to be in sync, because object data may be permanently
-//!    lost.
+//! 1. A partition is verified as of time T only if every pair of its replicas was synchronized by
+//!    exchanges that started after T, directly or through the hub. The exchanges must cover both
+//!    directions, every table, and the object data. A purge requires only the rows to be in sync,
+//!    because object data may be permanently lost.
 //! 2. An exchange merges records like any other write. It erases a row only if the peer is known to
 //!    have purged it.
 //! 3. Two replicas that are in sync exchange one small message in each direction, regardless of how
@@ -24,7 +24,10 @@
 //!   leaves, or a sum is wrong. If the leaf has not been written since it was read, both sides
 //!   recompute it. A leaf that is written constantly is recomputed when it becomes idle, and until
 //!   then every exchange compares its rows.
-//! - *Both sides have the same wrong leaves.* Each node recomputes its leaves after it starts.
+//! - *Both sides have the same wrong leaves.* Each node checks its leaves and indexes against its
+//!   rows in a slow cycle (see [`maintenance`]).
+//! - *The journal lacks a differing row.* The row's leaf still differs after the listed rows are
+//!   subtracted, so both sides scan the partition (see [`journal_search`]).
 //! - *A disk was written by a release without Merkle leaves.* The marker that records a completed
 //!   build of the leaves is then missing, so the node computes all leaves and rejects exchanges
 //!   until it has finished.
@@ -49,9 +52,14 @@ mod catch_up;
 mod diff;
 mod fence;
 mod handoff;
+mod hub;
+mod index_check;
 mod initiator;
 mod inventory;
+mod journal_search;
+mod journal_trim;
 mod local;
+mod maintenance;
 mod message;
 mod metrics;
 mod open_exchanges;
@@ -61,9 +69,11 @@ mod rebuild_leaves;
 mod responder;
 mod root_cache;
 mod round;
+mod sample;
 mod scheduler;
 mod service;
 mod stale_leaves;
+mod tree_summary;
 mod verification;
 
 pub use bucket_view::{BucketView, SloppyBuckets};

@@ -4,23 +4,25 @@
 //! The remaining rows of deleted buckets, such as open or completed uploads, are treated as
 //! tombstones and purged too.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
-
-use bytes::Bytes;
 
 use crate::tables::replica::digest::digest_of;
 use crate::tables::replica::error::ReplicationError;
+use crate::tables::replica::purge_index::PurgeIndex;
 use crate::tables::replica::purge_watermarks::PurgeWatermarks;
-use crate::tables::replica::table::TableId;
+use crate::tables::replica::row_format::{RowFlags, record_in};
+use crate::tables::replica::row_key::RowKey;
+use crate::tables::replica::table::{Presence, TableId};
 use quorate_base::causality::HybridTime;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, probe};
 use quorate_base::reconfiguration::{PurgeAgreement, ReplicaAssignments, may_purge_tombstones};
 use quorate_base::ring::Partition;
 use quorate_base::types::NodeId;
 
+use super::index_check::Selection;
+use super::metrics;
 use super::service::{PartitionScope, Repair};
-use super::{local, metrics};
 
 impl PartitionScope {
     /// Returns whether a repair round may purge tombstones after every pair of the replicas in
@@ -48,18 +50,22 @@ impl Repair {
         self.local_status().floors.raise_watermarks(partition, watermarks).await?;
         probe::crash_point("purge watermark raised, nothing erased yet");
         let mut erased = 0;
-        for table in TableId::SHARDED {
+        let trees = self.tree_summary(partition).await?;
+        for &table in &trees.tables_with_tombstones {
             let watermark = watermarks.of(table);
-            // A table can be held back for days, and scanning it in each round would find nothing.
-            let is_held_back = watermark < watermarks.records && watermark <= before.of(table);
-            if !is_held_back {
-                erased += self.purge_table(partition, table, watermark).await?;
+            // A table can be held back for days, and none of its tombstones becomes due meanwhile.
+            if watermark < watermarks.records && watermark <= before.of(table) {
+                continue;
             }
+            let factors: Vec<u8> =
+                trees.roots.keys().filter(|tree| tree.table == table).map(|tree| tree.n).collect();
+            Box::pin(self.backfill_tombstone_index((partition, table), &factors)).await?;
+            let due = Selection::Due(PurgeIndex::Tombstones, watermark);
+            let purge = |row| self.purge_tombstone(row, partition, watermark);
+            erased += self.for_each_row((partition, table), due, purge).await?;
         }
-        let replica = self.coordinator.replica();
-        if replica.purge_idle_promises(partition, watermarks.records).await? > 0 {
-            probe::sometimes("promises of keys without a record were purged");
-        }
+        erased += self.purge_deleted_buckets(partition, watermarks).await?;
+        self.purge_promises(partition, watermarks.records).await?;
         if erased > 0 {
             probe::sometimes("tombstones were purged");
         }
@@ -68,43 +74,82 @@ impl Repair {
         Ok(erased)
     }
 
-    async fn purge_table(
+    /// Erases a row that the index lists as due, or corrects the index if the row is not due.
+    async fn purge_tombstone(
+        &self,
+        row: RowKey,
+        partition: Partition,
+        watermark: HybridTime,
+    ) -> Result<bool, ReplicationError> {
+        let is_erased = self.erase_if_due(&row, partition, watermark).await?;
+        if !is_erased {
+            self.reindex(row, partition).await?;
+        }
+        Ok(is_erased)
+    }
+
+    /// Erases a row if it is at or below `watermark`, and the row or its bucket is deleted.
+    async fn erase_if_due(
+        &self,
+        row: &RowKey,
+        partition: Partition,
+        watermark: HybridTime,
+    ) -> Result<bool, ReplicationError> {
+        let replica = self.coordinator.replica();
+        let value = self.rows().fetch(row.table.family(), &row.stored(partition)).await?;
+        let Some(value) = value else { return Ok(false) };
+        let is_deleted = RowFlags::of(&value).presence == Presence::Deleted
+            || replica.is_bucket_deleted(row.table, &row.routing)
+            || has_bug("tombstone-index-trusted");
+        let record = record_in(&value);
+        if !is_deleted || replica.stamp_of(row.table, record)?.time > watermark {
+            return Ok(false);
+        }
+        replica.erase(row, partition, Some(digest_of(record))).await
+    }
+
+    /// Erases the rows of deleted buckets, unless the partition is known to store none.
+    async fn purge_deleted_buckets(
         &self,
         partition: Partition,
-        table: TableId,
-        watermark: HybridTime,
+        watermarks: PurgeWatermarks,
     ) -> Result<u64, ReplicationError> {
-        let replica = self.coordinator.replica();
+        let activity = &self.coordinator.replica().activity;
+        if !activity.begin_sweep(partition) {
+            return Ok(0);
+        }
         let mut erased = 0;
-        let mut from = Some(Bytes::new());
-        while let Some(start) = from {
-            let shared_replica = Arc::clone(replica);
-            let keys = self.scope(partition)?.keys(table);
-            let page = self.rows().scan_with(move |meta| {
-                let is_bucket_deleted =
-                    |routing: &[u8]| shared_replica.is_bucket_deleted(table, routing);
-                local::read_purgeable(meta, (&keys, table), &start, &is_bucket_deleted)
-            });
-            let (tombstones, next) = page.await?;
-            let erasures = tombstones.into_iter().map(|(row, record)| async move {
-                if replica.stamp_of(table, &record)?.time > watermark {
-                    return Ok(false);
-                }
-                replica.erase(&row, partition, Some(digest_of(&record))).await
-            });
-            for outcome in futures_util::future::join_all(erasures).await {
-                match outcome {
-                    Ok(is_erased) => erased += u64::from(is_erased),
-                    // One corrupt row must not block the purge of the others.
-                    Err(ReplicationError::Damaged(reason)) => {
-                        log::warn!(%partition, ?table, reason, "skipped a corrupt row during a purge");
-                    }
-                    Err(error) => return Err(error),
-                }
+        for table in TableId::SHARDED {
+            if !table.is_index() {
+                continue;
             }
-            from = next;
-            self.pause_for(std::time::Duration::ZERO).await;
+            let erase = |row: RowKey| async move {
+                // Sweeps continue until one of them finds no row.
+                activity.request_sweep(partition);
+                self.erase_if_due(&row, partition, watermarks.of(table)).await
+            };
+            let swept = self.for_each_row((partition, table), Selection::DeletedBuckets, erase);
+            erased += swept.await.inspect_err(|_| activity.request_sweep(partition))?;
         }
         Ok(erased)
+    }
+
+    /// Removes the promises at or below `watermark` whose keys have no record.
+    async fn purge_promises(
+        &self,
+        partition: Partition,
+        watermark: HybridTime,
+    ) -> Result<(), ReplicationError> {
+        let replica = self.coordinator.replica();
+        let due = Selection::Due(PurgeIndex::Promises, watermark);
+        for table in TableId::SHARDED {
+            let purge = |row: RowKey| async move {
+                replica.purge_promise(&row, partition, watermark).await
+            };
+            if table.has_rounds() && self.for_each_row((partition, table), due, purge).await? > 0 {
+                probe::sometimes("promises of keys without a record were purged");
+            }
+        }
+        Ok(())
     }
 }

@@ -1,10 +1,10 @@
-//! Recomputation of Merkle leaves from their rows. It runs after an upgrade, after each start, and
-//! when an exchange suggests that a leaf is wrong.
+//! Recomputation of Merkle leaves from their rows. It runs after an upgrade from a release without
+//! leaves, in the periodic check, and when an exchange suggests that a leaf is wrong.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use crate::tables::replica::activity::Activity;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::table::TableId;
 use quorate_base::env::log;
@@ -19,12 +19,19 @@ use super::service::Repair;
 const BUILT_KEY: &[u8] = b"leaves|built";
 const BUILT: &[u8] = &[1];
 
-/// The pause between partitions during a routine check.
-const PARTITION_PAUSE: Duration = Duration::from_millis(50);
-
 /// Returns whether the Merkle leaves have been built on this node.
 pub(super) fn is_built(rows: &Rows) -> Result<bool, StoreError> {
     Ok(rows.get(Family::Local, BUILT_KEY)?.as_deref() == Some(BUILT))
+}
+
+/// A guard that discards the cached state of a partition when it is dropped. A correction of the
+/// leaves may be committed even if its caller is cancelled.
+struct Invalidation<'a>(&'a Activity, Partition);
+
+impl Drop for Invalidation<'_> {
+    fn drop(&mut self) {
+        self.0.invalidate(self.1);
+    }
 }
 
 impl Repair {
@@ -42,6 +49,7 @@ impl Repair {
             .scan_with(move |meta| local::compute_corrections(meta, (partition, table), &keys));
         let wrong = wrong.await?;
         let count = wrong.len();
+        let _invalidation = Invalidation(&self.coordinator.replica().activity, partition);
         if count > 0 {
             let mut batch = Batch::new();
             for (key, amount) in wrong {
@@ -72,50 +80,25 @@ impl Repair {
         Ok(())
     }
 
-    /// Runs [`Repair::check_leaves`], but only logs storage errors. The next exchange that finds a
-    /// wrong leaf recomputes it.
-    async fn try_check_leaves(
-        &self,
-        partition: Partition,
-        table: TableId,
-    ) -> Result<(), ReplicationError> {
-        match self.check_leaves(partition, table).await {
-            Err(ReplicationError::Store(error)) if !matches!(error, StoreError::Stopping) => {
-                log::error!(
-                    %partition,
-                    ?table,
-                    %error,
-                    "failed to check the Merkle leaves of a partition"
-                );
-                Ok(())
-            }
-            checked => checked,
+    /// Builds all leaves if they were never built. No exchange runs until this has succeeded. A
+    /// node without a layout has no rows.
+    pub(super) async fn build_leaves(&self) -> Result<(), ReplicationError> {
+        if self.built.load(Ordering::Acquire) {
+            return Ok(());
         }
-    }
-
-    /// Builds all leaves if they were never built. Any failure during that build is an error,
-    /// because no exchange may run without the leaves. If the leaves exist, checks as many as
-    /// possible. A node without a layout has no rows to check.
-    pub(super) async fn build_or_check_leaves(self: Arc<Self>) -> Result<(), ReplicationError> {
-        let upgrade = !self.built.load(Ordering::Acquire);
         if let Ok(layout) = self.coordinator.layout() {
             for partition in layout.all_partitions() {
                 for table in TableId::SHARDED {
-                    match upgrade {
-                        true => drop(self.recompute_leaves(partition, table).await?),
-                        false => self.try_check_leaves(partition, table).await?,
-                    }
+                    self.recompute_leaves(partition, table).await?;
                 }
-                self.pause_for(if upgrade { Duration::ZERO } else { PARTITION_PAUSE }).await;
+                self.pause_for(Duration::ZERO).await;
             }
         }
-        if upgrade {
-            let mut batch = Batch::new();
-            batch.put(Family::Local, BUILT_KEY, BUILT);
-            self.rows().commit(batch).await?;
-            self.built.store(true, Ordering::Release);
-            self.wake.notify_one();
-        }
+        let mut batch = Batch::new();
+        batch.put(Family::Local, BUILT_KEY, BUILT);
+        self.rows().commit(batch).await?;
+        self.built.store(true, Ordering::Release);
+        self.wake.notify_one();
         Ok(())
     }
 }

@@ -28,7 +28,7 @@ use super::local;
 use super::message::{
     OperatorCommand, RepairOperation, RepairReply, RepairRequest, TreeId, TreeRoot,
 };
-use super::service::{PartitionScope, Paused, Repair};
+use super::service::{PartitionScope, Paused, Repair, unavailable};
 
 /// A received row with its inline bytes.
 pub(super) struct ReceivedRow {
@@ -145,10 +145,10 @@ impl Repair {
             RepairOperation::Compare { roots, exchange } => {
                 self.compare(&scope, sender, exchange, &roots).await
             }
-            RepairOperation::Leaves { tree } => self.leaves(&scope, tree).await,
-            RepairOperation::Keys { tree, leaves, from } => {
-                self.keys(&scope, tree, &leaves, from).await
-            }
+            read @ (RepairOperation::Leaves { .. }
+            | RepairOperation::Keys { .. }
+            | RepairOperation::Journal { .. }
+            | RepairOperation::Sample { .. }) => self.read_tree(&scope, read).await,
             RepairOperation::Records { tree, keys } => self.records(&scope, tree, &keys).await,
             RepairOperation::Push { rows } => {
                 self.merge_pushed(&scope, watermark, rows, attachment).await
@@ -250,39 +250,59 @@ impl Repair {
             });
         };
         let partition = scope.partition;
+        let missing = self.missing_rows(partition).await?;
         let trees = self.read_trees(scope).await?;
         let local_watermark = self.purge_watermarks(partition);
-        let local_roots = self.roots.of(partition, &trees.sums);
-        let differing = differing_trees(&local_roots, roots, min_factor);
+        let differing = differing_trees(&trees.roots, roots, min_factor);
         if differing.is_empty() && local_watermark == watermark {
             self.record_exchange(partition, peer, quorum_status);
         } else {
             self.open_exchanges.lock().start((partition, peer), exchange, watermark);
         }
         let quorum_status = self.coordinator.quorum_status(partition);
-        let (watermark, missing) =
-            (local_watermark, self.hints.referenced(partition, trees.missing));
-        without_attachment(RepairReply::Compared { watermark, missing, differing, quorum_status })
+        without_attachment(RepairReply::Compared {
+            watermark: local_watermark,
+            missing,
+            differing,
+            has_journal: true,
+            quorum_status,
+        })
     }
 
-    async fn leaves(&self, scope: &PartitionScope, tree: TreeId) -> ResponseResult {
-        let trees = self.read_trees(scope).await?;
-        let sums = trees.sums.get(&tree).map(|sums| sums.encode().into());
-        Ok((RepairReply::Leaves, sums.unwrap_or_default()))
+    /// Handles the requests with which the initiator searches a tree for differing rows.
+    async fn read_tree(&self, scope: &PartitionScope, read: RepairOperation) -> ResponseResult {
+        let decode = |leaves: &[u8]| {
+            LeafSet::decode(leaves)
+                .ok_or_else(|| unavailable("the request contains a malformed leaf set".to_owned()))
+        };
+        match read {
+            RepairOperation::Leaves { tree } => {
+                Ok((RepairReply::Leaves, self.read_leaves(scope, tree).await?.encode().into()))
+            }
+            RepairOperation::Keys { tree, leaves, from } => {
+                self.keys(scope, tree, decode(&leaves)?, from).await
+            }
+            RepairOperation::Journal { tree, leaves, from } => {
+                let page = self.journal_page(scope, tree, decode(&leaves)?, from).await?;
+                let entries = page.encode();
+                Ok((RepairReply::Keys { next: page.next, unflagged: false }, entries))
+            }
+            RepairOperation::Sample { tree, leaves, keys } => {
+                let sample = self.sample(scope, tree, decode(&leaves)?, keys).await?;
+                let remainders = sample.remainders.encode().into();
+                Ok((RepairReply::Sample { remainders }, sample.rows.encode()))
+            }
+            _ => Err(unavailable("the request does not read a tree".to_owned())),
+        }
     }
 
     async fn keys(
         &self,
         scope: &PartitionScope,
         tree: TreeId,
-        leaves: &[u8],
+        leaves: LeafSet,
         from: Bytes,
     ) -> ResponseResult {
-        let Some(leaves) = LeafSet::decode(leaves) else {
-            return without_attachment(RepairReply::Refused {
-                reason: "the request contains a malformed leaf set".to_owned(),
-            });
-        };
         let Ok(_permit) = self.scans.acquire().await else {
             return without_attachment(RepairReply::Refused {
                 reason: "this node is shutting down".to_owned(),
@@ -423,18 +443,11 @@ impl Repair {
         let replication_factor = self.max_replication_factor();
         let owned: Vec<Partition> =
             ReplicaSet::partitions_of(&layout, self.me(), replication_factor).collect();
-        let lacking = self.rows().scan_with(move |meta| {
-            let lacking = owned
-                .iter()
-                .map(|partition| Ok((*partition, local::read_missing(meta, *partition)?)));
-            lacking.collect::<Result<std::collections::BTreeMap<_, _>, _>>()
-        });
-        let lacking = lacking.await?;
+        let lacking = self.missing_rows_of(owned).await?;
         let verifications = self.verifications.all();
         let to_u8 = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
         let partitions = layout.all_partitions().filter_map(|partition| {
-            let missing =
-                lacking.get(&partition).map(|rows| self.hints.referenced(partition, *rows));
+            let missing = lacking.get(&partition).copied();
             // A verification of a former replica set does not apply to the current one.
             let replica_set = ReplicaSet::of(&layout, partition);
             let state = verifications
@@ -468,6 +481,8 @@ impl Repair {
             OperatorCommand::Pause => self.set_paused(Paused::Yes).await,
             OperatorCommand::Resume => self.set_paused(Paused::No).await,
             OperatorCommand::Start { partition, since } => {
+                // An operator expects the stored leaves to be compared.
+                self.summaries.lock().clear();
                 self.expedite(partition, since)?;
                 self.set_paused(Paused::No).await
             }

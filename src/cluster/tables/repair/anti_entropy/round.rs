@@ -1,8 +1,5 @@
-//! A repair round for one partition. The round raises the fence, runs an exchange for every pair of
-//! replicas, records the verification, and purges old tombstones.
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+//! A repair round for one partition. The round raises the fence, synchronizes the replicas, records
+//! the verification, and purges old tombstones.
 
 use bytes::Bytes;
 
@@ -15,47 +12,11 @@ use quorate_base::env::{log, probe};
 use quorate_base::ring::{Partition, Reassignment};
 use quorate_base::types::NodeId;
 
-use super::local;
-use super::message::{ExchangeReport, RepairOperation, RepairReply};
+use super::message::RepairOperation;
 use super::metrics;
 use super::priority::RoundOutcome;
-use super::service::{PartitionScope, Repair, unexpected};
+use super::service::{PartitionScope, Repair};
 use super::verification::{Verification, all_pairs_exchanged, in_sync_replicas};
-
-/// The timeout for an exchange between two other replicas. After the timeout, the round continues
-/// without that exchange, and the rows already transferred are retained.
-const DELEGATED_EXCHANGE_TIMEOUT: Duration = Duration::from_secs(300);
-
-/// The combined results of a round's exchanges.
-#[derive(Default)]
-struct ExchangeResults {
-    complete: BTreeSet<(NodeId, NodeId)>,
-    missing: BTreeMap<NodeId, u64>,
-    failed: bool,
-}
-
-impl ExchangeResults {
-    fn record(
-        &mut self,
-        partition: Partition,
-        (one, other): (NodeId, NodeId),
-        result: Result<ExchangeReport, ReplicationError>,
-    ) {
-        let report = match result {
-            Ok(report) => report,
-            Err(error) => {
-                log::debug!(%partition, %one, %other, %error, "exchange failed");
-                self.failed = true;
-                return;
-            }
-        };
-        self.missing.insert(one, report.missing_local);
-        self.missing.insert(other, report.missing_remote);
-        if report.complete {
-            self.complete.insert((one, other));
-        }
-    }
-}
 
 impl Repair {
     /// Returns whether `time` is in the future, which means that it came from a clock that was
@@ -102,7 +63,7 @@ impl Repair {
         let requested_at = self.requested_at.lock().unwrap_or_default();
         // The verification must not predate the operator's request, regardless of clock skew.
         let at = self.present().max(requested_at);
-        let exchanges = self.exchange_pairs(&scope, &live).await?;
+        let exchanges = self.sync_replicas(&scope, &live).await?;
         let in_sync = in_sync_replicas(&live, &exchanges.complete, &exchanges.missing);
         let verification = Verification {
             at,
@@ -145,53 +106,13 @@ impl Repair {
         replicas: &[NodeId],
     ) -> Result<Option<PurgeWatermarks>, ReplicationError> {
         if live == replicas && self.purge_fence_if_due(scope.partition).await?.is_some() {
-            let exchanges = self.exchange_pairs(scope, live).await?;
+            let exchanges = self.sync_replicas(scope, live).await?;
             if !all_pairs_exchanged(live, &exchanges.complete) {
                 probe::sometimes("diverged replicas delay the fence");
                 return Ok(None);
             }
         }
         Ok(self.raise_fences(scope, replicas).await)
-    }
-
-    async fn exchange_pairs(
-        &self,
-        scope: &PartitionScope,
-        live: &[NodeId],
-    ) -> Result<ExchangeResults, ReplicationError> {
-        let me = self.me();
-        let mut exchanges = ExchangeResults::default();
-        for (index, &one) in live.iter().enumerate() {
-            for &other in &live[index + 1..] {
-                let result = match (one == me, other == me) {
-                    (true, _) => self.exchange(scope, other).await,
-                    (_, true) => self.exchange(scope, one).await.map(swap_sides),
-                    _ => self.delegate_exchange(scope, one, other).await,
-                };
-                exchanges.record(scope.partition, (one, other), result);
-                self.pause_for(Duration::ZERO).await;
-            }
-        }
-        if live.contains(&me) {
-            exchanges.missing.insert(me, self.missing_rows(scope.partition).await?);
-        }
-        Ok(exchanges)
-    }
-
-    async fn delegate_exchange(
-        &self,
-        scope: &PartitionScope,
-        one: NodeId,
-        other: NodeId,
-    ) -> Result<ExchangeReport, ReplicationError> {
-        let operation = RepairOperation::ExchangeWith { peer: other };
-        let (reply, _) = self
-            .call_with_timeout(scope, one, operation, Bytes::new(), DELEGATED_EXCHANGE_TIMEOUT)
-            .await?;
-        match reply {
-            RepairReply::ExchangeSummary { report } => Ok(report),
-            other => Err(unexpected(&other)),
-        }
     }
 
     /// Stores a verification locally and on the other live replicas. Remote failures are ignored,
@@ -243,8 +164,8 @@ impl Repair {
             return Ok(None);
         }
         let old = fence.millis().saturating_sub(limits.purged.millis()) > lag;
-        let trees = self.rows().scan_with(move |meta| local::read_trees(meta, partition));
-        Ok((old || trees.await?.tombstones > 0).then_some(fence))
+        let is_due = old || !self.tree_summary(partition).await?.tables_with_tombstones.is_empty();
+        Ok(is_due.then_some(fence))
     }
 
     /// Makes every replica raise its watermark and erase the tombstones below it, which is the last
@@ -278,14 +199,5 @@ impl Repair {
                 );
             }
         }
-    }
-}
-
-/// Returns the report from the other replica's point of view.
-fn swap_sides(report: ExchangeReport) -> ExchangeReport {
-    ExchangeReport {
-        missing_local: report.missing_remote,
-        missing_remote: report.missing_local,
-        ..report
     }
 }

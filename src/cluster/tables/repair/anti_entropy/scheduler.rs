@@ -12,7 +12,7 @@ use futures_util::FutureExt;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::replica_set::ReplicaSet;
 use quorate_base::causality::HybridTime;
-use quorate_base::env::{NextStep, Step, Worker, log};
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, log};
 use quorate_base::ring::{Layout, LayoutVersion, Partition};
 use quorate_base::types::NodeId;
 
@@ -29,8 +29,9 @@ const CONCURRENT_ROUNDS_MAX: u64 = 4;
 /// The interval at which the schedule is checked when nothing wakes the worker.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The delay before a failed computation of the Merkle leaves is retried.
-const LEAF_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// The number of partitions for which the survey is postponed by one [`POLL_INTERVAL`]. This keeps
+/// the cost of an idle scheduler independent of the number of partitions.
+const PARTITIONS_PER_POLL: usize = 512;
 
 /// The maximum pause between two routine repair rounds.
 const ROUND_SPACING_MAX: Duration = Duration::from_secs(2);
@@ -51,30 +52,35 @@ impl Repair {
         let rounds: Step<(Weak<Self>, ObservedState)> = |(repair, observed)| {
             async move { Some(repair.upgrade()?.start_due_rounds(observed)) }.boxed()
         };
-        let count: Step<Weak<Self>> = |repair| {
-            async move {
-                let result = repair.upgrade()?.build_or_check_leaves().await;
-                let error = result.as_ref().err()?;
-                log::error!(%error, "failed to compute the Merkle leaves");
-                Some(NextStep::after(LEAF_RETRY_DELAY).with_error_of(&result))
-            }
-            .boxed()
-        };
-        let this = || Arc::downgrade(self);
+        let state = (Arc::downgrade(self), ObservedState::default());
         [
-            Worker::new("repair", NextStep::now(), (this(), ObservedState::default()), rounds)
+            Worker::new("repair", NextStep::now(), state, rounds)
                 .counting("rounds", || metrics::ROUNDS.with_label_values(&["proven"]).get()),
-            Worker::new("count of leaves", NextStep::now(), this(), count),
+            self.maintenance_worker(),
         ]
     }
 
     fn start_due_rounds(self: &Arc<Self>, observed: &mut ObservedState) -> NextStep {
         self.observe_cluster(observed);
-        if let Some(pause) = self.start_next_round() {
+        self.survey_if_due(observed);
+        if let Some(pause) = self.start_next_round(&observed.driven) {
             return NextStep::after(pause);
         }
-        self.update_gauges();
         NextStep::called(&self.wake).within(POLL_INTERVAL)
+    }
+
+    /// Runs the survey, which is the part of the scheduler's work that visits every partition.
+    fn survey_if_due(&self, observed: &mut ObservedState) {
+        let now = self.context().clock.monotonic();
+        let Ok(layout) = self.coordinator.layout() else { return };
+        if observed.next_survey.is_some_and(|next| now < next) {
+            return;
+        }
+        self.discard_future_timestamps();
+        self.update_gauges();
+        observed.driven = self.driven_partitions(&layout).collect();
+        let polls = layout.all_partitions().count() / PARTITIONS_PER_POLL;
+        observed.next_survey = u32::try_from(polls).ok().map(|polls| now + POLL_INTERVAL * polls);
     }
 
     /// Returns the partitions for which this node runs the repair rounds. A node runs the rounds of
@@ -104,17 +110,15 @@ impl Repair {
 
     /// Starts the next repair round if one is due. Returns the delay before another round may
     /// start.
-    fn start_next_round(self: &Arc<Self>) -> Option<Duration> {
+    fn start_next_round(self: &Arc<Self>, driven_partitions: &[Partition]) -> Option<Duration> {
         let paused = self.paused.load(Ordering::Acquire) || !self.built.load(Ordering::Acquire);
         if paused
             || self.counters.rounds_in_progress.load(Ordering::Acquire) >= CONCURRENT_ROUNDS_MAX
         {
             return None;
         }
-        let layout = self.coordinator.layout().ok()?;
         let clock = &self.context().clock;
         let (now, wall) = (clock.monotonic(), clock.wall().0);
-        let driven_partitions: Vec<Partition> = self.driven_partitions(&layout).collect();
         let states = driven_partitions
             .iter()
             .map(|partition| (*partition, self.redundancy(*partition, wall)));
@@ -347,13 +351,16 @@ struct ObservedState {
     checked: Option<(LayoutVersion, usize)>,
     /// The partitions that were being reassigned in that layout version.
     moving: BTreeSet<Partition>,
+    /// The partitions whose rounds this node drives, as of the last survey.
+    driven: Vec<Partition>,
+    /// The time of the next survey, or `None` if the layout or the live members have changed.
+    next_survey: Option<Monotonic>,
 }
 
 impl Repair {
     /// Reacts to cluster events. Announces this node's start once, and schedules early repairs for
     /// diverged or reassigned partitions and for peers that have returned.
     fn observe_cluster(self: &Arc<Self>, observed: &mut ObservedState) {
-        self.discard_future_timestamps();
         let Ok(layout) = self.coordinator.layout() else { return };
         if !std::mem::replace(&mut observed.announced, true) {
             self.announce_restart(&layout);
@@ -362,7 +369,11 @@ impl Repair {
         self.expedite_reassigned(&layout, observed);
         for node in layout.members().iter().map(|member| member.node) {
             let now = self.is_up(node);
-            if observed.up.insert(node, now) == Some(false) && now {
+            let before = observed.up.insert(node, now);
+            if before != Some(now) {
+                observed.next_survey = None;
+            }
+            if before == Some(false) && now {
                 self.expedite_shared_with(node);
             }
         }
@@ -378,6 +389,7 @@ impl Repair {
         {
             return;
         }
+        observed.next_survey = None;
         let reassignments =
             layout.course().shifts.iter().filter(|(_, it)| layout.course().waits_for(it));
         let moving = reassignments.map(|(partition, _)| *partition).collect();

@@ -36,6 +36,7 @@ use super::metrics;
 use super::open_exchanges::OpenExchanges;
 use super::priority::RepairSchedule;
 use super::root_cache::RootCache;
+use super::tree_summary::TreeSummary;
 use super::verification::VerificationStore;
 
 /// The node-local key that is present while repair is paused.
@@ -100,6 +101,8 @@ pub struct Repair {
     pub(super) settings: RepairSettings,
     pub(super) verifications: VerificationStore,
     pub(super) roots: RootCache,
+    /// The last summary of each partition, which may be outdated.
+    pub(super) summaries: Mutex<BTreeMap<Partition, Arc<TreeSummary>>>,
     pub(super) schedule: Mutex<RepairSchedule>,
     pub(super) wake: Arc<Notify>,
     pub(super) scans: Semaphore,
@@ -185,6 +188,7 @@ impl Repair {
             settings,
             verifications: VerificationStore::open(rows)?,
             roots: RootCache::default(),
+            summaries: Mutex::default(),
             schedule: Mutex::default(),
             wake: Arc::default(),
             scans: Semaphore::new(SCANS_MAX),
@@ -254,14 +258,6 @@ impl Repair {
 
     pub(super) fn rows(&self) -> &Rows {
         self.coordinator.replica().rows()
-    }
-
-    /// Returns the number of rows in a partition whose data is missing on this node, excluding rows
-    /// that no object refers to.
-    pub(super) async fn missing_rows(&self, partition: Partition) -> Result<u64, ReplicationError> {
-        let missing =
-            self.rows().scan_with(move |meta| super::local::read_missing(meta, partition));
-        Ok(self.hints.referenced(partition, missing.await?))
     }
 
     pub(super) fn scope(&self, partition: Partition) -> Result<PartitionScope, ReplicationError> {

@@ -12,8 +12,8 @@ use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::{NextStep, Step, Worker, log, probe};
 use quorate_base::ring::{LayoutVersion, Partition};
 
-use super::local::{self, Trees};
 use super::service::{PartitionScope, Repair, unavailable};
+use super::tree_summary::TreeSummary;
 
 /// The delay before the worker checks again whether a layout has become active.
 const ACTIVATION_DELAY: Duration = Duration::from_millis(50);
@@ -80,21 +80,29 @@ impl Repair {
         }
     }
 
-    /// Reads the Merkle trees of a partition, if they match the bounds of `scope`.
-    pub(super) async fn read_trees(
+    /// Runs `read`, and returns its result if the leaves matched the bounds of `scope` throughout.
+    pub(super) async fn with_valid_leaves<T>(
         &self,
         scope: &PartitionScope,
-    ) -> Result<Trees, ReplicationError> {
-        let partition = scope.partition;
-        if self.local_status().stale_leaves.contains(partition)
+        read: impl Future<Output = Result<T, ReplicationError>>,
+    ) -> Result<T, ReplicationError> {
+        if self.local_status().stale_leaves.contains(scope.partition)
             && !is_planted(Mutation::StaleLeavesUsed)
         {
             let reason = "the replica is recomputing its Merkle trees after a split".to_owned();
             return Err(unavailable(reason));
         }
-        let trees = self.rows().scan_with(move |meta| local::read_trees(meta, partition)).await?;
+        let result = read.await?;
         // A split during the read may already have changed the leaves.
         self.check_scope(scope)?;
-        Ok(trees)
+        Ok(result)
+    }
+
+    /// Returns the summary of a partition's Merkle trees, if they match the bounds of `scope`.
+    pub(super) async fn read_trees(
+        &self,
+        scope: &PartitionScope,
+    ) -> Result<Arc<TreeSummary>, ReplicationError> {
+        self.with_valid_leaves(scope, self.tree_summary(scope.partition)).await
     }
 }

@@ -29,7 +29,7 @@ use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
 use quorate_base::ring::{Epoch, Partition};
 use quorate_base::types::NodeId;
-use quorate_store::{Batch, Family, KeyRange, StoreError, Visit, next_prefix};
+use quorate_store::{Batch, Family, FamilyVersion, KeyRange, StoreError, Visit, next_prefix};
 
 use super::backoff::{DeliveryBackoff, PassOutcome};
 use super::corrupt::CorruptHints;
@@ -42,8 +42,19 @@ const BATCH_ROWS: usize = 64;
 const BATCH_BYTES: usize = 1 << 20;
 /// The interval at which the worker checks for deliverable hints.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of checks between two full counts of the hints.
-const POLLS_PER_COUNT: u32 = 30;
+/// The minimum number of checks between two full counts of the hints.
+const POLLS_PER_COUNT: u64 = 30;
+/// The number of hints for which a full count is postponed by one more check.
+const ROWS_PER_POLL: u64 = 100;
+
+/// The schedule of the full counts, which correct the ledger's estimates.
+#[derive(Default)]
+struct CountSchedule {
+    /// The number of checks since the last count.
+    polls: u64,
+    /// The version of the stored hints and the number of corrupt hints at the last count.
+    counted: Option<(Option<FamilyVersion>, usize)>,
+}
 /// The minimum pause between two batches to the same replica.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 
@@ -110,24 +121,25 @@ impl Hints {
 
     /// Returns the worker that delivers hints. It stops when this service is dropped.
     pub fn worker(self: &Arc<Self>) -> Worker {
-        let step: Step<(Weak<Self>, u32)> = |(hints, round)| {
+        let step: Step<(Weak<Self>, CountSchedule)> = |(hints, schedule)| {
             async move {
                 let hints = hints.upgrade()?;
-                let mut counted = Ok(());
-                if round.is_multiple_of(POLLS_PER_COUNT) {
-                    counted = hints.count(None).await;
-                }
+                let counted = hints.count_if_due(schedule).await;
                 if let Err(error) = &counted {
                     log::error!(%error, "failed to count the stored hints");
                 }
                 hints.start_deliveries();
-                *round = round.wrapping_add(1);
                 Some(NextStep::after(POLL_INTERVAL).with_error_of(&counted))
             }
             .boxed()
         };
-        Worker::new("hints", NextStep::now(), (Arc::downgrade(self), 0), step)
-            .counting("rows", || DELIVERED.get())
+        Worker::new(
+            "hints",
+            NextStep::now(),
+            (Arc::downgrade(self), CountSchedule::default()),
+            step,
+        )
+        .counting("rows", || DELIVERED.get())
     }
 
     /// Returns approximate statistics per target replica. The result is never empty while a hint
@@ -135,6 +147,25 @@ impl Hints {
     #[must_use]
     pub fn figures(&self) -> BTreeMap<NodeId, HintStats> {
         self.ledger.figures()
+    }
+
+    /// Counts all hints after a start, and then at a bounded rate for as long as they change.
+    async fn count_if_due(&self, schedule: &mut CountSchedule) -> Result<(), ReplicationError> {
+        let rows: u64 = self.figures().values().map(|stats| stats.rows).sum();
+        schedule.polls += 1;
+        if schedule.counted.is_some() && schedule.polls < POLLS_PER_COUNT + rows / ROWS_PER_POLL {
+            return Ok(());
+        }
+        schedule.polls = 0;
+        let version = self.coordinator.replica().rows().edition(Family::Hints);
+        let corrupt = self.corrupt.lock().keys().len();
+        let is_unchanged = version.is_some() && schedule.counted == Some((version, corrupt));
+        if is_unchanged && !self.ledger.has_estimates() {
+            return Ok(());
+        }
+        let counted = self.count(None).await;
+        schedule.counted = Some((version.filter(|_| counted.is_ok()), corrupt));
+        counted
     }
 
     /// Counts the hints for the replica `of`, or for all replicas if it is `None`.

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::hooks::{RowWrite, Verdict, WritePurpose};
 use crate::tables::replica::local::{Replica, WriteResult};
+use crate::tables::replica::purge_index::PurgeIndex;
 use crate::tables::replica::read::check_inline;
 use crate::tables::replica::row_format::record_in;
 use crate::tables::replica::row_key::RowKey;
@@ -29,6 +30,7 @@ use quorate_base::env::probe;
 use quorate_base::ring::{Epoch, Partition};
 use quorate_store::{Batch, Family, RowUpdate, StoreError};
 
+use super::idle_promises::index_promise;
 use super::learner::announces_decision;
 use super::message::{Objection, PaxosRequest, PaxosResponse};
 use super::value::{Value, accepted_from_info, decode_accepted};
@@ -109,6 +111,23 @@ impl<'a> LockedVote<'a> {
     /// Returns the locally stored record.
     fn held(&self) -> Option<&'a [u8]> {
         self.row.map(record_in)
+    }
+
+    /// Works like [`store_votes`]. Also removes the promise from the purge index if the vote has
+    /// created the record.
+    fn store_votes(
+        &self,
+        batch: &mut Batch,
+        acceptor: Acceptor<Value>,
+        last_decided: Option<Bytes>,
+        before: Option<&Bytes>,
+    ) -> Result<(), ReplicationError> {
+        let table = self.vote_request.row.table;
+        let was_indexed = self.row.is_none() && before.is_some() && !table.is_full_copy();
+        if was_indexed && acceptor.accepted().is_some() {
+            batch.delete(Family::Local, PurgeIndex::Promises.key(table, self.key));
+        }
+        store_votes(batch, self.votes, acceptor, last_decided, before)
     }
 
     /// Returns the proposed record as a write to this replica.
@@ -265,7 +284,7 @@ impl Replica {
             || depends_on_promise
             || matches!(answer, AcceptorResponse::Accepted { .. })
         {
-            store_votes(&mut batch, locked.votes, acceptor, last_decided, stored.as_ref())?;
+            locked.store_votes(&mut batch, acceptor, last_decided, stored.as_ref())?;
         }
         if is_dropped_by_planted_bug(&answer) {
             batch = Batch::new();
@@ -539,6 +558,9 @@ pub(super) fn store_votes(
     before: Option<&Bytes>,
 ) -> Result<(), ReplicationError> {
     let (promised, accepted, history) = acceptor.into_parts();
+    if accepted.is_none() {
+        index_promise(batch, key, promised.time);
+    }
     let is_implied_by_row = accepted.is_some_and(|accepted| accepted.ballot == promised);
     if !is_implied_by_row || history != AcceptHistory::default() || last_decided.is_some() {
         put_votes(batch, key, &AcceptorRow { promised, history, last_decided })?;

@@ -9,13 +9,15 @@ use bytes::Bytes;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::key_intervals::scan_ranges;
 use crate::tables::replica::local::Replica;
+use crate::tables::replica::purge_index::PurgeIndex;
+use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family, KeyRange, MetaStore, RowUpdate, StoreError, Visit};
 
-use super::acceptor::AcceptorRow;
+use super::acceptor::{AcceptorRow, votes_key};
 
 /// The number of acceptor rows scanned per page.
 const PAGE_ROWS: usize = 1_024;
@@ -35,6 +37,17 @@ impl IdlePromise {
         let record = [partition, rest].concat().into();
         let table = TableId::from_number(*number).filter(|table| !table.is_full_copy())?;
         Some(Self { table, votes: Bytes::copy_from_slice(votes), record })
+    }
+}
+
+/// Adds the index entry for the acceptor state under the key `votes`, which has no record.
+pub(super) fn index_promise(batch: &mut Batch, votes: &[u8], promised: HybridTime) {
+    if let Some(IdlePromise { table, record, .. }) = IdlePromise::parse(votes) {
+        batch.put(
+            Family::Local,
+            PurgeIndex::Promises.key(table, &record),
+            PurgeIndex::value(promised),
+        );
     }
 }
 
@@ -70,12 +83,12 @@ fn page(
 
 impl Replica {
     /// Removes the promises in a partition that are at or below `watermark` and have no record.
-    /// Returns the number removed. This is safe only after the partition's purge watermark has
-    /// reached `watermark`.
+    /// Returns the number removed. This reads all acceptor state of the partition, so it also finds
+    /// promises that the index lacks. The partition's purge watermark must have reached `watermark`.
     ///
     /// # Errors
-    /// Returns an error if storage fails or the acceptor state is corrupt.
-    pub(in crate::tables) async fn purge_idle_promises(
+    /// Returns an error if storage fails.
+    pub(in crate::tables) async fn purge_unindexed_promises(
         &self,
         partition: Partition,
         watermark: HybridTime,
@@ -87,11 +100,29 @@ impl Replica {
             let ranges = self.standings().vote_ranges(partition, &start);
             let page = self.rows.scan_with(move |meta| page(meta, &ranges, watermark)).await?;
             for row in page.idle {
-                purged += u64::from(self.purge_if_idle(row, watermark).await?);
+                if self.rows.fetch(row.table.family(), &row.record).await?.is_none() {
+                    purged += u64::from(self.purge_if_idle(row, watermark).await?);
+                }
             }
             from = page.next;
         }
         Ok(purged)
+    }
+
+    /// Removes the promise for `row` if it is at or below `watermark` and has no record. The
+    /// partition's purge watermark must have reached `watermark`.
+    pub(in crate::tables) async fn purge_promise(
+        &self,
+        row: &RowKey,
+        partition: Partition,
+        watermark: HybridTime,
+    ) -> Result<bool, ReplicationError> {
+        let (table, record) = (row.table, row.stored(partition));
+        self.purge_if_idle(
+            IdlePromise { table, votes: votes_key(table, &record), record },
+            watermark,
+        )
+        .await
     }
 
     async fn purge_if_idle(
@@ -100,12 +131,17 @@ impl Replica {
         watermark: HybridTime,
     ) -> Result<bool, ReplicationError> {
         self.rows.fetch(Family::Votes, &row.votes).await?;
+        let index_key = PurgeIndex::Promises.key(row.table, &row.record);
         let decided = self.rows.update(row.table.family(), row.record, |record| {
             let mut batch = Batch::new();
-            let votes = self.rows.newest(Family::Votes, &row.votes)?;
-            let votes = votes.map(|votes| decode_format::<AcceptorRow>(&votes)).transpose()?;
-            let is_idle =
-                record.is_none() && votes.is_some_and(|votes| votes.promised.time <= watermark);
+            let votes = self.rows.newest(Family::Votes, &row.votes)?.filter(|_| record.is_none());
+            let votes = votes.and_then(|votes| decode_format::<AcceptorRow>(&votes).ok());
+            let promised = votes.map(|votes| votes.promised.time);
+            match promised.filter(|promised| *promised > watermark) {
+                Some(promised) => index_promise(&mut batch, &row.votes, promised),
+                None => batch.delete(Family::Local, index_key),
+            }
+            let is_idle = promised.is_some_and(|promised| promised <= watermark);
             if is_idle {
                 batch.delete(Family::Votes, row.votes.clone());
             }

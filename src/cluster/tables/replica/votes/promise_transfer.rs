@@ -19,6 +19,7 @@ use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family, KeyRange, RowUpdate, Visit};
 
 use super::acceptor::{AcceptorRow, put_votes, votes_key};
+use super::idle_promises::index_promise;
 
 /// The maximum number of acceptor rows per message.
 const PAGE_ROWS: usize = 1_024;
@@ -149,6 +150,9 @@ impl Replica {
                     self.contested_rows.enqueue(&row, ContestedRow { partition, n, tombstone });
                 }
                 return Ok(RowUpdate { batch, outcome: false });
+            }
+            if promise.promised > own.promised && value.is_none() {
+                index_promise(&mut batch, &votes, promise.promised.time);
             }
             if promise.promised > own.promised {
                 let (history, last_decided) =

@@ -1,0 +1,85 @@
+//! The in-memory record of which partitions have changed since this node started. Background work
+//! uses it to skip the other partitions without reading from storage.
+
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
+
+use quorate_base::env::UnixMillis;
+use quorate_base::ring::Partition;
+
+/// The state of one partition. The default stands for a partition about which nothing is known.
+#[derive(Default)]
+struct PartitionActivity {
+    /// The number of changes to the Merkle trees.
+    changes: u64,
+    /// A lower bound for the times of the journal entries that can expire, in Unix milliseconds.
+    oldest_entry: u64,
+    /// Whether the partition is known to store no rows of deleted buckets.
+    is_swept: bool,
+}
+
+/// The state of all partitions.
+#[derive(Default)]
+pub(in crate::tables) struct Activity {
+    partitions: Mutex<BTreeMap<Partition, PartitionActivity>>,
+}
+
+impl Activity {
+    fn with<T>(&self, partition: Partition, apply: impl FnOnce(&mut PartitionActivity) -> T) -> T {
+        apply(self.partitions.lock().entry(partition).or_default())
+    }
+
+    /// Records a row change that is about to be committed.
+    pub(super) fn record_change(&self, partition: Partition, now: UnixMillis) {
+        self.with(partition, |state| {
+            state.changes += 1;
+            state.oldest_entry = state.oldest_entry.min(now.0);
+        });
+    }
+
+    /// Discards what is known about a partition, because its bounds or leaves may have changed.
+    pub(in crate::tables) fn invalidate(&self, partition: Partition) {
+        self.with(partition, |state| {
+            *state = PartitionActivity { changes: state.changes + 1, ..Default::default() };
+        });
+    }
+
+    pub(super) fn changes(&self, partition: Partition) -> u64 {
+        self.with(partition, |state| state.changes)
+    }
+
+    /// Returns the cutoff if the journal may have older entries. In that case, the caller must
+    /// pass the oldest entry that it leaves behind to [`Activity::end_trim`].
+    pub(in crate::tables) fn begin_trim(
+        &self,
+        partition: Partition,
+        cutoff: impl FnOnce() -> UnixMillis,
+    ) -> Option<UnixMillis> {
+        let oldest = self.with(partition, |state| state.oldest_entry);
+        let cutoff = (oldest != u64::MAX).then(cutoff).filter(|cutoff| oldest < cutoff.0)?;
+        self.with(partition, |state| state.oldest_entry = u64::MAX);
+        Some(cutoff)
+    }
+
+    /// Records the time of the oldest journal entry that a trim has left behind.
+    pub(in crate::tables) fn end_trim(&self, partition: Partition, oldest: UnixMillis) {
+        self.with(partition, |state| state.oldest_entry = state.oldest_entry.min(oldest.0));
+    }
+
+    /// Returns whether the partition may store rows of deleted buckets. A caller that leaves such
+    /// rows behind must call [`Activity::request_sweep`].
+    pub(in crate::tables) fn begin_sweep(&self, partition: Partition) -> bool {
+        self.with(partition, |state| !std::mem::replace(&mut state.is_swept, true))
+    }
+
+    /// Records that the partition may store rows of deleted buckets.
+    pub(in crate::tables) fn request_sweep(&self, partition: Partition) {
+        self.with(partition, |state| state.is_swept = false);
+    }
+
+    /// Records that a bucket may have been deleted.
+    pub(super) fn request_all_sweeps(&self) {
+        self.partitions.lock().values_mut().for_each(|state| state.is_swept = false);
+    }
+}
