@@ -1101,8 +1101,6 @@ fn repair_detects_a_wrong_leaf_sum() {
     simulate(async {
         let harness = TestCluster::start(28, 3, Level::Strict, RepairSettings::default()).await;
         harness.wait_until_in_sync(60).await;
-        // Waits until the Merkle leaves have been recomputed, which happens after each start.
-        harness.sleep(10).await;
         let leaf = leaf_key(TableId::Objects, 3, Partition(0), Leaf::new(7).unwrap());
         let mut batch = Batch::new();
         batch.add(Family::Leaves, leaf, 1);

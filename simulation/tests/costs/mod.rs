@@ -1,6 +1,7 @@
 //! Cost tests of background work. They count rows, seeks and messages at one size and at ten times
 //! that size, and fail if the counts grow (I16).
 
+mod anti_entropy;
 mod whole_cluster;
 
 use std::ops::Range;
