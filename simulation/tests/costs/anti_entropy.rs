@@ -29,7 +29,8 @@ fn manual_rounds() -> ClusterOptions {
 
 /// Returns what the tasks of repair, and the requests that they may cause, spend during `work`.
 async fn repair_cost_of(work: impl Future) -> Costs {
-    let tasks = ["repair", "repair round", "count of leaves", "hints", "peer request", "peer transfer"];
+    let tasks =
+        ["repair", "repair round", "count of leaves", "hints", "peer request", "peer transfer"];
     let mut costs = cost_of(work).await;
     costs.by_task.retain(|task, _| tasks.contains(task));
     costs.total = <_>::default();
@@ -60,11 +61,20 @@ fn assert_replicas_hold(harness: &TestCluster, count: u32, symptom: &str) {
 }
 
 fn scans(harness: &TestCluster) -> u64 {
-    harness.cluster.coverage().passed().get("an exchange scans a partition").map_or(0, |count| *count)
+    harness
+        .cluster
+        .coverage()
+        .passed()
+        .get("an exchange scans a partition")
+        .map_or(0, |count| *count)
 }
 
 /// Sets or removes node-local rows behind the node's back.
-async fn tamper(harness: &TestCluster, index: usize, rows: impl IntoIterator<Item = (Bytes, Option<Bytes>)>) {
+async fn tamper(
+    harness: &TestCluster,
+    index: usize,
+    rows: impl IntoIterator<Item = (Bytes, Option<Bytes>)>,
+) {
     let mut batch = Batch::new();
     for (key, value) in rows {
         match value {
@@ -125,7 +135,11 @@ fn repair_after_a_reboot_under_writes_reads_only_the_differences() {
             let bucket = harness.bucket("repaired", Level::Strict).await;
             harness.put(&bucket, 0..size, 1).await;
             harness.sleep(60).await;
-            assert_eq!(stored(harness, 0, Family::Local, JOURNAL).len(), 0, "the journal is not trimmed");
+            assert_eq!(
+                stored(harness, 0, Family::Local, JOURNAL).len(),
+                0,
+                "the journal is not trimmed"
+            );
             harness.crash(2);
             harness.put(&bucket, size - 3..size + 3, 2).await;
             harness.sleep(30).await;
@@ -136,7 +150,8 @@ fn repair_after_a_reboot_under_writes_reads_only_the_differences() {
                     harness.put(&bucket, number..number + 1, 2).await;
                     harness.cluster.world().time().sleep(Duration::from_millis(100)).await;
                 }
-            }).await;
+            })
+            .await;
             verify(harness).await;
             assert_replicas_hold(harness, size + 3, "the rebooted replica is behind");
             assert_eq!(scans(harness), scans_before);
@@ -246,7 +261,8 @@ fn idle_repair_does_not_depend_on_the_number_of_buckets() {
 fn messages_of_a_round_grow_linearly_with_the_replicas() {
     let [three, seven] = [3, 7].map(|nodes| {
         run(ClusterOptions { nodes, ..manual_rounds() }, async |harness| {
-            let request = CreateBucket::new("wide".parse().unwrap(), OwnerId("o".into()), Level::Strict);
+            let request =
+                CreateBucket::new("wide".parse().unwrap(), OwnerId("o".into()), Level::Strict);
             let request = CreateBucket { n: Some(nodes), ..request };
             Box::pin(harness.node(0).registry().create_bucket(request)).await.unwrap();
             harness.sleep(5).await;

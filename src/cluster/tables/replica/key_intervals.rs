@@ -71,7 +71,11 @@ impl KeyIntervals {
     /// Returns the intervals of a partition. They are empty if `layout` has no such partition.
     #[must_use]
     pub fn of(layout: &Layout, partition: Partition, table: TableId) -> Self {
-        let bounds = match table.is_index() { true => layout.index_bounds(partition), false => layout.bounds(partition).filter(|_| !partition.is_range()) }; let intervals = match bounds {
+        let bounds = match table.is_index() {
+            true => layout.index_bounds(partition),
+            false => layout.bounds(partition).filter(|_| !partition.is_range()),
+        };
+        let intervals = match bounds {
             Some(PartitionBounds::Range(segment)) => return Self::of_segment(&segment, table),
             Some(PartitionBounds::Ring { mut start, end, split_shards }) => {
                 let mut intervals = Vec::new();

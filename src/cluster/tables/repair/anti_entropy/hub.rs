@@ -137,7 +137,10 @@ impl Repair {
         let mut completed = Vec::new();
         for &spoke in spokes {
             let result = self.run_exchange(scope, spoke).await;
-            if let Ok((report, QuorumStatus::Counted)) = &result && report.complete && report.had_equal_watermarks {
+            if let Ok((report, QuorumStatus::Counted)) = &result
+                && report.complete
+                && report.had_equal_watermarks
+            {
                 completed.push(spoke);
             }
             results.record(scope.partition, (self.me(), spoke), result.map(|(report, _)| report));

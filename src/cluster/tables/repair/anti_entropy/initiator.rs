@@ -150,7 +150,9 @@ impl Repair {
             report: ExchangeReport {
                 complete: true,
                 missing_local: self.missing_rows(partition).await?,
-                missing_remote: missing, had_equal_watermarks: local_watermark == peer_watermark, ..ExchangeReport::default()
+                missing_remote: missing,
+                had_equal_watermarks: local_watermark == peer_watermark,
+                ..ExchangeReport::default()
             },
         };
         let in_sync = differing_trees.is_empty() && local_watermark == peer_watermark;

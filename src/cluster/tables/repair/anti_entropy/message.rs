@@ -160,9 +160,9 @@ pub(crate) struct ExchangeReport {
     pub(crate) pushed: u64,
     /// The number of rows erased on either side because the other side had purged them.
     pub(crate) erased: u64,
-/// Whether both sides had the same purge watermarks at the start. Only the initiator uses this.
-#[serde(skip)]
-pub(crate) had_equal_watermarks: bool,
+    /// Whether both sides had the same purge watermarks at the start. Only the initiator uses this.
+    #[serde(skip)]
+    pub(crate) had_equal_watermarks: bool,
 }
 
 /// The result of a complete exchange with another replica.
