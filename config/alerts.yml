@@ -65,6 +65,11 @@ groups:
         expr: quorate_disks{state=~"failed|missing|unused"} > 0
         annotations:
           summary: "A disk of this node is {{ $labels.state }}, and the remaining disks have taken over. Run 'quorate disk list'."
+      - alert: QuorateDiskSlow
+        expr: quorate_disk_slow > 0
+        for: 10m
+        annotations:
+          summary: "Reads from the disk {{ $labels.folder }} are persistently slow. Run 'quorate disk list'."
       - alert: QuorateCapacityNearlyReached
         expr: quorate_capacity_bytes{kind="held"} / ignoring (kind) quorate_capacity_bytes{kind="most"} > 0.9
         for: 10m
