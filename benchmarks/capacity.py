@@ -26,6 +26,14 @@ EXTENT_BYTES_MAX = 64 * MIB
 PACKED_STRIPES = 4
 # Each replica or fragment of an extent has a row in the tables `extent_rows`, `extents` and `chunks`.
 ROWS_PER_FRAGMENT = 3
+# The limits on concurrent fetches, from src/blob/fetch_throttle.rs and src/blob/fetcher.rs.
+FETCHES_PER_DISK = 8
+FETCHES_MIN = 4
+FETCHES_MAX = 128
+RATE_PER_FETCH = 2 * MIB
+IN_FLIGHT_KIB_MAX = 512 << 10
+# The number of stripes that are decoded in one step.
+REBUILD_STRIPES = 4
 
 # The compressed size of an object record, and its share of indexes and filters, from docs/benchmarks.md.
 RECORD_DISK_BYTES = 121
@@ -51,6 +59,8 @@ class Inputs:
     pack_mib: float = option(32, "packing.size in MiB")
     pack_live: float = option(0.85, "mean fraction of live data in packs; at least 0.7 because of repacking")
     fetch_mib: float = option(256, "repair.fetch_rate in MiB/s")
+    step_ms: float = option(100, "time for one round of reads from peers, or for one sync, in milliseconds")
+    disk_mib: float = option(100, "sequential rate of a disk that is available to background work, in MiB/s")
     out_minutes: float = option(30, "repair.out_after in minutes")
     disk_failures: float = option(0.02, "failures per disk and year")
     node_failures: float = option(0.02, "losses of a whole node, or of its metadata disk, per node and year")
@@ -92,6 +102,17 @@ def fatal_failures(scheme: Scheme, failures: float, downtime: float) -> float:
     return scheme.width * failures * math.comb(scheme.width - 1, scheme.parity) * min(downtime, 1) ** scheme.parity
 
 
+def restore_rate(inputs: Inputs, scheme: Scheme, fragment: float, disks: float) -> float:
+    """Returns the bytes per second that a node with `disks` working disks restores while clients are active."""
+    limit, step = inputs.fetch_mib * MIB, inputs.step_ms / 1000
+    fetches = min(disks * FETCHES_PER_DISK if disks > 1 else 0, limit // RATE_PER_FETCH, FETCHES_MAX)
+    fetches = min(max(fetches, FETCHES_MIN), (IN_FLIGHT_KIB_MAX << 10) // fragment)
+    rounds = 1 if scheme.data == 1 else math.ceil(fragment / (REBUILD_STRIPES * CHUNK_BYTES))
+    duration = (rounds + 1) * step + fragment / (inputs.disk_mib * MIB)
+    # After a fetch, the node pauses for as long as the fetch took, but for at most a second.
+    return min(limit, fetches * fragment / (duration + min(duration, 1)), disks * inputs.disk_mib * MIB)
+
+
 class Plan:
     """The cluster that stores `inputs` with `scheme`. Sizes are in bytes, and times are in seconds."""
 
@@ -119,13 +140,15 @@ class Plan:
         self.index_bytes = self.rows * INDEX_BYTES_PER_ROW
         self.range_records = inputs.objects / (RANGES_PER_NODE_MAX * self.nodes)
 
-        # Rebuilding a fragment reads `data` fragments, and all of them count toward the fetch rate.
-        alone = self.raw_bytes / self.nodes * scheme.data / (inputs.fetch_mib * MIB)
+        node_bytes, fragment = self.raw_bytes / self.nodes, extent_bytes / self.extents / scheme.data
         # A node restores its own failed disk. The partitions of a failed node go to other nodes in its zone.
         partitions_held = self.partitions * scheme.width / self.cluster_nodes
         receivers = max(1, min(self.cluster_nodes / inputs.zones - 1, partitions_held))
-        self.disk_rebuild = alone / inputs.disks
-        self.node_rebuild = inputs.out_minutes * 60 + alone / receivers
+        self.disk_rebuild = node_bytes / inputs.disks / restore_rate(inputs, scheme, fragment, max(1, inputs.disks - 1))
+        # A decoded fragment counts `data` times toward the fetch rate of a peer, and once toward that of its receiver.
+        cluster_rate = (self.cluster_nodes - 1) * inputs.fetch_mib * MIB / (1 if scheme.data == 1 else scheme.data + 1)
+        node_rate = min(receivers * restore_rate(inputs, scheme, fragment, inputs.disks), cluster_rate)
+        self.node_rebuild = inputs.out_minutes * 60 + node_bytes / node_rate
 
     def fatal_failures_across(self, disks: float) -> float:
         """Returns the fatal failures per year of a group whose data is on `disks` disks of each of its nodes."""

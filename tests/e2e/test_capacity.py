@@ -37,12 +37,38 @@ def test_replicas():
     assert plan.any_loss == pytest.approx(4096 * 3 * 0.1 * (0.1 * 50_000 / YEAR) ** 2, rel=1e-4, abs=0)
 
 
-def test_small_objects_are_packed_and_a_rebuild_reads_k_fragments():
+def test_small_objects_are_packed_and_peers_share_the_k_reads_of_a_rebuild() -> None:
     plan = Plan(ROUND, Scheme.parse("4+2"))
 
     assert (plan.raw_bytes, plan.nodes) == (pytest.approx(2e15), 40)
     assert plan.rows == pytest.approx((5e9 + 3 * 6 * 1e15 / 0.75 / 50e6) / 40)
-    assert plan.disk_rebuild == pytest.approx(4 * 50_000)
+    assert plan.disk_rebuild == pytest.approx(50_000)
+    assert plan.node_rebuild == pytest.approx(1800 + 500_000 * 5 / 39)
+
+
+@pytest.mark.parametrize("disks", [12, 24])
+def test_defaults_restore_a_full_disk_within_a_day_and_give_eleven_nines(disks: int) -> None:
+    plan = Plan(Inputs(disks=disks, fill=1), Scheme.parse("10+4"))
+
+    assert plan.disk_rebuild < 24 * 3600
+    assert plan.object_loss < 1e-11
+
+
+def test_concurrency_limits_the_rebuild_of_small_extents() -> None:
+    inputs = dataclasses.replace(ROUND, objects=1e10, disks=2, disk_terabytes=50)
+
+    assert Plan(inputs, Scheme.parse("3")).disk_rebuild == pytest.approx(25e12 / (4 * 1e5 / 0.4), rel=0.01)
+
+
+def test_constants_match_the_code() -> None:
+    code = "".join(path.read_text() for path in (ROOT / "src" / "blob").rglob("*.rs"))
+
+    for name in ("FETCHES_PER_DISK", "FETCHES_MIN", "FETCHES_MAX"):
+        assert f"const {name}: usize = {MODULE[name]};" in code
+    assert f"const REBUILD_STRIPES: u32 = {MODULE['REBUILD_STRIPES']};" in code
+    assert f"const IN_FLIGHT_KIB_MAX: u32 = {MODULE['IN_FLIGHT_KIB_MAX'] >> 10} << 10;" in code
+    assert f"const RATE_PER_FETCH: ByteCount = ByteCount::mib({MODULE['RATE_PER_FETCH'] >> 20});" in code
+    assert f"const DEFAULT_RATE_WITH_CLIENTS: ByteCount = ByteCount::mib({Inputs().fetch_mib});" in code
 
 
 def test_large_objects_have_their_own_extents():
