@@ -4,7 +4,8 @@
 //! - *The disk is busy, or client requests are waiting.* Steps are small, and the pause between
 //!   them grows with the backlog.
 //! - *The disk is nearly full.* The threshold of dead bytes for compacting a segment is lowered.
-//! - *Segments stay less than half dead.* The threshold is also lowered once a node is quiet.
+//! - *Segments stay less than half dead.* The threshold is also lowered once a node is quiet, or
+//!   once the dead bytes are an hour old.
 //! - *A chunk that must be moved is corrupt.* Its segment is retained, and the extent is queued for
 //!   repair.
 
@@ -12,9 +13,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::join_all;
 
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, blocking, log};
-use quorate_store::{CompactionLimits, CompactionStep, DiskSpace, SegmentLog, StoreError};
+use quorate_store::{
+    CompactionLimits, CompactionStep, DiskSpace, SETTLED_DEAD_PERCENT, SegmentLog, StoreError,
+};
 
 use super::context::BlobContext;
 use super::registrar::ExtentRegistrar;
@@ -22,10 +26,10 @@ use super::registrar::ExtentRegistrar;
 /// Polling interval while no segment needs compaction.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Maximum copy rate, in bytes per second.
+/// Maximum copy rate of each disk, in bytes per second.
 const BYTES_PER_SECOND: u64 = 64 << 20;
 
-/// Disk usage in percent at which compaction switches to `LOW_SPACE_DEAD_PERCENT`.
+/// Disk usage in percent at which compaction switches to `SETTLED_DEAD_PERCENT`.
 const LOW_SPACE_PERCENT: u64 = 85;
 
 /// The disk usage threshold that replaces `LOW_SPACE_PERCENT` while any node in the cluster is
@@ -33,10 +37,10 @@ const LOW_SPACE_PERCENT: u64 = 85;
 /// its usage reaches `LOW_SPACE_PERCENT`.
 const URGENT_PERCENT: u64 = 50;
 
-/// Minimum percentage of dead bytes for compacting a segment when space is low.
-const LOW_SPACE_DEAD_PERCENT: u8 = 15;
+/// Minimum pause between two steps, which leaves the locks to client writes during a recount.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
 
-/// The time without writes or deletions after which `LOW_SPACE_DEAD_PERCENT` applies too. Waiting
+/// The time without writes or deletions after which `SETTLED_DEAD_PERCENT` applies too. Waiting
 /// longer would not make the copies cheaper, because the segments no longer gain dead bytes.
 const QUIET_PERIOD: Duration = Duration::from_secs(120);
 
@@ -63,14 +67,16 @@ impl Compactor {
         self.context.coordinator.context().clock.monotonic()
     }
 
-    /// Runs one compaction step on each disk.
+    /// Runs one compaction step on all disks at the same time.
     async fn compact_next(&mut self) -> Option<NextStep> {
         let live = self.context.segments.logs().iter().map(|log| log.figures().live_bytes).sum();
         self.live = self.live.filter(|(bytes, _)| *bytes == live).or(Some((live, self.now())));
-        let (mut pause, mut outcome) = (IDLE_INTERVAL, Ok(()));
-        for log in self.context.segments.logs() {
-            match self.compact_once(&log).await {
-                Ok(delay) => pause = pause.min(delay),
+        let (mut pause, mut outcome, logs) = (None, Ok(()), self.context.segments.logs());
+        let steps: Vec<_> = logs.iter().map(|log| self.compact_once(log)).collect();
+        let results = join_all(steps).await;
+        for (log, result) in logs.iter().zip(results) {
+            match result {
+                Ok(delay) => pause = pause.max(delay),
                 // One stopped disk does not end compaction on the other disks.
                 Err(_) if self.context.segments.are_several() && log.stopped().is_some() => {}
                 Err(error @ (StoreError::Stopped { .. } | StoreError::Stopping)) => {
@@ -83,28 +89,32 @@ impl Compactor {
                 }
             }
         }
-        Some(NextStep::after(pause).with_error_of(&outcome))
+        Some(NextStep::after(pause.unwrap_or(IDLE_INTERVAL)).with_error_of(&outcome))
     }
 
-    /// Runs one compaction step and returns the pause before the next step.
-    async fn compact_once(&self, log: &SegmentLog) -> Result<Duration, StoreError> {
+    /// Runs one compaction step and returns the pause before the next step, unless the disk is idle.
+    async fn compact_once(&self, log: &SegmentLog) -> Result<Option<Duration>, StoreError> {
         let mut limits = CompactionLimits::default();
         let used = used_percent(log.space().await?);
         if used >= LOW_SPACE_PERCENT
             || self.live.is_some_and(|(_, since)| self.now().since(since) >= QUIET_PERIOD)
             || (used >= URGENT_PERCENT && self.context.segments.is_reclaim_urgent())
         {
-            limits.dead_percent_min = LOW_SPACE_DEAD_PERCENT;
+            limits.dead_percent_min = SETTLED_DEAD_PERCENT;
         }
-        let report = log.compact(limits).await?;
+        let (now, zero_after) = (self.context.clock().wall(), self.context.segments.zero_after());
+        let report = log.compact_by_age(limits, now, zero_after).await?;
         for (extent, _) in &report.damaged {
             self.registrar.report_corrupt(*extent);
         }
         match report.step {
-            CompactionStep::Idle | CompactionStep::Kept => Ok(IDLE_INTERVAL),
+            CompactionStep::Idle | CompactionStep::Kept => Ok(None),
             CompactionStep::Copied | CompactionStep::Removed => {
-                log::info!(?report, "compacted segments");
-                Ok(self.context.pause_after(report.copied_bytes, BYTES_PER_SECOND))
+                if !report.segments.is_empty() {
+                    log::info!(?report, "compacted segments");
+                }
+                let pause = self.context.pause_after(report.copied_bytes, BYTES_PER_SECOND);
+                Ok(Some(pause.max(PAUSE_MIN)))
             }
         }
     }

@@ -28,7 +28,9 @@ use quorate_base::env::log;
 use quorate_base::ring::Partition;
 use quorate_base::types::ExtentId;
 use quorate_cluster::tables::{Change, DataPresence, ReplicationError, RowKey, TableId, WriteHook};
-use quorate_store::{Batch, Disks, Family, KeyRange, MetaStore, Rows, StoreError, Visit};
+use quorate_store::{
+    Batch, Disks, Durability, Family, KeyRange, MetaStore, Rows, StoreError, Visit,
+};
 
 use super::extent::{LOCAL_SLOT, extent_of};
 use super::extent_row::{ExtentRow, ExtentState};
@@ -37,6 +39,13 @@ use super::stranded::StrandedSet;
 /// Maximum number of suspect extents. Further corrupt extents are not recorded, but a later read or
 /// scrub detects them again.
 const SUSPECTS_MAX: usize = 100_000;
+
+/// The prefix of the keys in [`Family::Local`] that name the queued fetches of corrupt extents. With
+/// them, startup need not read the whole queue, which holds every extent during a rebuild.
+const SUSPECT_PREFIX: &[u8] = b"suspect-fetch|";
+
+/// Number of queued fetches that startup examines, because older releases wrote no such keys.
+const STARTUP_FETCHES_MAX: usize = 10_000;
 
 /// The reason why an extent must be fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -101,16 +110,7 @@ impl ExtentWriteHook {
     /// # Errors
     /// Returns an error if the fetch queue cannot be read.
     pub fn open(segments: Disks, rows: Rows) -> Result<Arc<Self>, StoreError> {
-        let mut suspects = BTreeSet::new();
-        let everything = KeyRange { start: Vec::new(), end: None };
-        rows.meta().scan(Family::Fetches, &everything, &mut |key, value| {
-            let is_corrupt = decode_format::<FetchRow>(value)
-                .is_ok_and(|fetch| fetch.reason == FetchReason::Damaged);
-            if let Some(entry) = FetchEntry::parse(key).filter(|_| is_corrupt) {
-                suspects.insert(entry.extent);
-            }
-            Visit::Next
-        })?;
+        let mut suspects = stored_suspects(&**rows.meta())?;
         // Incomplete extents must be suspect before they are registered or reported to a peer as
         // present.
         suspects.extend(segments.incomplete()?);
@@ -197,6 +197,9 @@ impl WriteHook for ExtentWriteHook {
         };
         let fetch = encode_format(&FetchRow { reason })
             .map_err(|error| ReplicationError::Damaged(error.to_string()))?;
+        if reason == FetchReason::Damaged {
+            batch.put(Family::Local, [SUSPECT_PREFIX, &key[..]].concat(), Bytes::new());
+        }
         batch.put(Family::Fetches, key, fetch);
         self.queued.notify_one();
         Ok(DataPresence::Missing)
@@ -208,6 +211,37 @@ impl WriteHook for ExtentWriteHook {
             self.delete_local_extent(extent, batch);
         }
     }
+}
+
+/// Returns the extents that were suspect before the restart, and deletes the keys of repaired ones.
+fn stored_suspects(meta: &dyn MetaStore) -> Result<BTreeSet<ExtentId>, StoreError> {
+    let suspect_of = |key: &[u8], fetch: &[u8]| {
+        let fetch = decode_format::<FetchRow>(fetch).ok()?;
+        FetchEntry::parse(key).filter(|_| fetch.reason == FetchReason::Damaged).map(|it| it.extent)
+    };
+    let (mut suspects, mut examined) = (BTreeSet::new(), 0);
+    meta.scan(Family::Fetches, &KeyRange::prefix([]), &mut |key, fetch| {
+        suspects.extend(suspect_of(key, fetch));
+        examined += 1;
+        if examined < STARTUP_FETCHES_MAX { Visit::Next } else { Visit::Stop }
+    })?;
+    let (mut keys, mut repaired) = (Vec::new(), Batch::new());
+    meta.scan(Family::Local, &KeyRange::prefix(SUSPECT_PREFIX), &mut |key, _| {
+        keys.push(key.to_vec());
+        Visit::Next
+    })?;
+    for key in keys {
+        let queued = &key[SUSPECT_PREFIX.len()..];
+        match meta.get(Family::Fetches, queued)?.and_then(|fetch| suspect_of(queued, &fetch)) {
+            Some(extent) => suspects.extend([extent]),
+            None => repaired.delete(Family::Local, key),
+        }
+    }
+    if !repaired.is_empty() {
+        // A full disk must not prevent startup, and the next start repeats the deletion.
+        drop(meta.write(&[repaired], Durability::Derived));
+    }
+    Ok(suspects)
 }
 
 /// Adds the local deletion of an extent's bytes and record to `batch`.

@@ -12,6 +12,7 @@ pub mod config;
 
 mod addresses;
 mod admin;
+mod admin_port;
 mod audit;
 mod certificates;
 mod console;

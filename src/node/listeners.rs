@@ -1,5 +1,5 @@
-//! The HTTP listeners of a node. Every listener is opened here, so that the audit log sees every
-//! request.
+//! The HTTP listeners of a node. Every listener except the admin port (`admin_port.rs`) is opened
+//! here, so that the audit log sees every request.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -43,7 +43,6 @@ impl HttpListeners {
 fn api_of(listener: &str) -> Api {
     match listener.trim_end_matches(".tls") {
         "kv" => Api::Kv,
-        "admin" => Api::Admin,
         "console" => Api::Console,
         "website" => Api::Website,
         _ => Api::S3,

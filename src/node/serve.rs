@@ -35,6 +35,7 @@ use quorate_store::{
 use super::addresses::resolve_addresses;
 use super::admin::control::AdminBackend;
 use super::admin::traffic::TrafficHistory;
+use super::admin_port::AdminPort;
 use super::audit::RequestLogs;
 use super::certificates;
 use super::config::{Config, Extensions, GeneratedSettings, InitialResources};
@@ -160,8 +161,8 @@ impl RunningNode {
         STARTED.set(i64::try_from(environment.clock.wall().0 / 1_000).unwrap_or(i64::MAX));
         let secrets = Secrets::of(&config, initial_resources.root.as_ref())?;
 
+        let admin_port = open_admin_port(&config, &environment).await?;
         let former = find_former_member(&config, &secrets, &environment, empty).await?;
-        let connection_limit = connection_limit(&config)?;
         let node_environment = open_storage(&config, environment).await?;
         // This process now holds the lock on the data directory.
         generated.map_or(Ok(()), |generated| generated.keep(&config.node.data_dir))?;
@@ -189,8 +190,7 @@ impl RunningNode {
         let logs = RequestLogs::start(&config, &node).await?;
         let (tls, recorder) = (certificate.as_ref(), logs.recorder.clone());
         let servers =
-            listen(&config, &extras.extensions, &admin_backend, tls, connection_limit, recorder)
-                .await?;
+            listen(&config, &extras.extensions, &admin_backend, tls, admin_port, recorder).await?;
         if let Some(certificate) = certificate.clone() {
             // This is the only place that sets the certificate, so the call cannot fail.
             drop(node.certificate.set(certificate));
@@ -437,25 +437,41 @@ fn admin_backend(
     }))
 }
 
-/// Starts all HTTP listeners. The HTTPS listeners use `certificate`, and all listeners share a
-/// budget of `connection_limit`.
+fn http_limits(config: &Config) -> Limits {
+    Limits {
+        connections_max: usize::try_from(config.limits.connections).unwrap_or(usize::MAX),
+        requests_max: usize::try_from(config.limits.requests).unwrap_or(usize::MAX),
+        ..Limits::default()
+    }
+}
+
+/// Opens the admin port, and returns it with the connection budget that is left for other ports.
+async fn open_admin_port(
+    config: &Config,
+    process: &ProcessEnvironment,
+) -> anyhow::Result<(AdminPort, usize)> {
+    let connection_limit = connection_limit(config)?;
+    let share = connection_limit / ADMIN_CONNECTIONS_DIVISOR;
+    let (clock, tasks) = (Arc::clone(&process.clock), Arc::clone(&process.tasks));
+    let environment = Environment { clock, tasks, connections: Arc::new(Semaphore::new(share)) };
+    let port = AdminPort::open(config.admin.listen, http_limits(config), environment).await?;
+    Ok((port, connection_limit - share))
+}
+
+/// Starts serving on all HTTP ports. The HTTPS listeners use `certificate`, and all new listeners
+/// share a budget of `connection_limit`.
 async fn listen(
     config: &Config,
     extensions: &Extensions,
     admin_backend: &Arc<AdminBackend>,
     certificate: Option<&Tls>,
-    connection_limit: usize,
+    (admin_port, connection_limit): (AdminPort, usize),
     recorder: Recorder,
 ) -> anyhow::Result<Vec<Server>> {
     let node_environment = admin_backend.node.environment();
     let (clock, tasks) = (Arc::clone(&node_environment.clock), Arc::clone(&node_environment.tasks));
-    let limits = Limits {
-        connections_max: usize::try_from(config.limits.connections).unwrap_or(usize::MAX),
-        requests_max: usize::try_from(config.limits.requests).unwrap_or(usize::MAX),
-        ..Limits::default()
-    };
-    let admin_connections = connection_limit / ADMIN_CONNECTIONS_DIVISOR;
-    let client_connections = Arc::new(Semaphore::new(connection_limit - admin_connections));
+    let limits = http_limits(config);
+    let client_connections = Arc::new(Semaphore::new(connection_limit));
     let environment = Environment { clock, tasks, connections: client_connections };
     let mut listeners = HttpListeners { environment, limits, recorder, servers: Vec::new() };
     let health = Arc::clone(admin_backend) as Arc<dyn Health>;
@@ -479,8 +495,7 @@ async fn listen(
             .open("console.tls", address, Some(tls.clone()), move |it| console_only.call(it))
             .await?;
     }
-    listeners.environment.connections = Arc::new(Semaphore::new(admin_connections));
-    listeners.open("admin", config.admin.listen, None, move |it| with_admin.call(it)).await?;
+    listeners.servers.push(admin_port.serve(with_admin, listeners.recorder));
     Ok(listeners.servers)
 }
 

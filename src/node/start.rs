@@ -30,7 +30,7 @@ use quorate_network::net::{LargeCallServer, Transport};
 use quorate_registry::{Registry, RegistryCache, SecretBox};
 use quorate_store::{
     CommitLimits, Disk, DiskDirectories, Disks, DisksDependencies, Family, MetaStore, Mounts, Rows,
-    StoreError,
+    StoreError, note_boot,
 };
 use quorate_sync::bucket_import::Importer;
 use quorate_sync::bucket_replication::Replicator;
@@ -176,6 +176,13 @@ impl StoredState {
         let identity = blocking(&environment.tasks, move || Identity::start(&disk, &*entropy))
             .await
             .unwrap_or(Err(IdentityError::Store(StoreError::Stopping)))?;
+        let (meta, boot) = (Arc::clone(&environment.meta), u64::from(identity.boot));
+        // A full disk must not prevent startup. The next start then recounts the segments.
+        if let Some(Err(error)) =
+            blocking(&environment.tasks, move || note_boot(&*meta, boot)).await
+        {
+            log::warn!(%error, "failed to record the boot count for the segment totals");
+        }
         let holder = LayoutHolder::open(Arc::clone(&environment.meta))?;
         let highest = environment
             .meta

@@ -47,6 +47,8 @@ impl Node {
 
     /// Starts the workers that pack small objects and reclaim the space of packs. Call this once.
     pub fn start_packing(&self, settings: PackSettings) {
+        // Deleted data may spend the other half of this period in a pack.
+        self.blobs.segments().set_zero_after(settings.repack_after / 2);
         let collection = self.settings.collection;
         self.workers.start(self.catalog.packing_workers(settings, collection, &self.repair));
     }

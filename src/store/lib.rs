@@ -54,9 +54,9 @@ pub use scratch::Scratch;
 pub use segment::{
     CachedExtent, CapacityUse, CheckedChunk, CompactionLimits, CompactionReport, CompactionStep,
     CorruptSpan, DiskChangeError, DiskCondition, DiskDetails, DiskDirectories, Disks,
-    DisksDependencies, DrainingDisk, RecoveryReport, SealedExtent, SegmentLog, SegmentOptions,
-    SegmentStats, StoredExtent, TornTail, UnregisteredExtent, VerifiedExtent,
-    has_unflagged_missing_extents,
+    DisksDependencies, DrainingDisk, RecoveryReport, SETTLED_DEAD_PERCENT, ScrubReport,
+    SealedExtent, SegmentLog, SegmentOptions, SegmentStats, StoredExtent, TornTail,
+    UnregisteredExtent, VerifiedExtent, has_unflagged_missing_extents, note_boot,
 };
 
 #[cfg(test)]

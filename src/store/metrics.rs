@@ -128,3 +128,24 @@ pub(super) static SEGMENTS_REMOVED: LazyLock<IntCounter> = LazyLock::new(|| {
         "Number of segment files removed by compaction.",
     )
 });
+
+pub(super) static BYTES_ZEROED: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_segment_bytes_zeroed_total",
+        "Bytes of deleted chunks that were overwritten with zeros in segment files.",
+    )
+});
+
+pub(super) static EXTENTS_RECOUNTED: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_extents_recounted_total",
+        "Number of extents counted to rebuild the segment totals, for example after an upgrade.",
+    )
+});
+
+pub(super) static INDEX_SCANS: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_store_index_scans_total",
+        "Number of scans of the whole chunk index, which only a corrupt segment or total causes.",
+    )
+});

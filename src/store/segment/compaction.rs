@@ -8,47 +8,47 @@
 //! step or a crash wastes only the copies whose rows were not updated. A later compaction reclaims
 //! those as dead bytes.
 //!
-//! Finding the extents in a segment requires a scan of the whole index. Compaction scans it once to
-//! find the extents of all victims, and again to confirm that no row still points to a victim.
+//! The extents of a victim come from its own records (`survey.rs`), so the cost of a round does not
+//! depend on the size of the index.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::sync::Arc;
-
-use bytes::Bytes;
+use std::time::Duration;
 
 use super::headroom::free_bytes;
-use super::index::{ChunkLocation, IndexRow, Runs, chunks_key};
+use super::index::decode_runs;
 use super::log::{Inner, SegmentLog};
-use super::reader::CheckedChunk;
-use super::record::HEADER_BYTES;
+use super::relocation::Candidate;
 use super::request::Work;
-use super::usage::{Move, SegmentUsage};
-use super::{FragmentKey, SegmentNumber, saturating_u64};
+use super::scan::ScanDepth;
+use super::schedule::Schedule;
+use super::survey::Surveys;
+use super::totals::SegmentUsage;
+use super::{FragmentKey, SegmentNumber};
 use crate::error::StoreError;
-use crate::meta::Visit;
-use crate::metrics::{BYTES_COMPACTED, BYTES_FREED, SEGMENTS_REMOVED};
+use crate::metrics::{BYTES_FREED, SEGMENTS_REMOVED};
 use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::env::{log, probe};
+use quorate_base::env::{UnixMillis, log, probe};
 use quorate_base::types::{ByteCount, ExponentialBackoff, ExtentId};
 
 /// Maximum number of extents moved in one step.
 const EXTENTS_MAX: usize = 4096;
 /// Maximum bytes of index rows that one step holds in memory.
 const ROW_BYTES_MAX: usize = 4 << 20;
-/// Maximum number of moved extents that share one sync.
-const MOVES_PER_SYNC: usize = 256;
-const BYTES_PER_SYNC: u64 = 8 << 20;
 /// Minimum free space in bytes that compaction leaves on the disk.
 const SPARE_BYTES: u64 = 1 << 20;
 /// The free space that compaction must leave is capped at the disk size divided by this value. The
 /// cap is half of the largest possible free space reserve (`headroom.rs`).
 const SPARE_DISK_DIVISOR: u64 = 16;
-/// Maximum number of segments compacted in one round. Each round scans the whole index twice, which
-/// takes minutes with a hundred million extents.
-const VICTIMS_MAX: usize = 32;
+/// Maximum number of segments compacted in one round. Each is read twice, so they should fit into
+/// the page cache together.
+const VICTIMS_MAX: usize = 4;
+/// Maximum number of segments without live bytes that one step removes.
+const REMOVALS_MAX: usize = 16;
+/// The budget of a recount in one step.
+const RECOUNT_BUDGET: usize = 128;
 /// Backoff for a segment with an unreadable chunk. The unit is idle compaction steps. The
-/// backoff grows because each retry scans the index.
+/// backoff grows because a retry may have to scan the index.
 const CORRUPT_BACKOFF: ExponentialBackoff<u32> = ExponentialBackoff::new(6, 360);
 
 /// The threshold and step size of compaction.
@@ -72,7 +72,7 @@ pub enum CompactionStep {
     /// No segment needs compaction, or there is no free space for the copies.
     #[default]
     Idle,
-    /// Some extents were moved, and the next step continues the round.
+    /// Extents were moved or other progress was made, and the next step continues the work.
     Copied,
     /// The round finished but removed no segment, because each selected segment holds an extent
     /// that is corrupt or is being deleted. The segments are skipped for a while, or until their
@@ -91,7 +91,7 @@ pub struct CompactionReport {
     pub segments: Vec<u32>,
     /// Number of extents whose chunks were moved.
     pub moved_extents: u64,
-    /// Bytes written to move those extents.
+    /// Bytes written to move those extents, plus the size of a segment that was read for zeroing.
     pub copied_bytes: u64,
     /// Total size in bytes of the removed files.
     pub freed_bytes: u64,
@@ -109,14 +109,17 @@ pub(super) struct CompactionState {
 
 /// A compaction round in progress.
 #[derive(Clone, Default)]
-struct CompactionRound {
-    victims: BTreeSet<SegmentNumber>,
-    /// The key of the last index row that was processed.
-    after: Bytes,
+pub(super) struct CompactionRound {
+    pub(super) victims: BTreeSet<SegmentNumber>,
+    surveys: Arc<Surveys>,
+    /// The extents that have or had chunks in the victims, in file order.
+    extents: Arc<Vec<FragmentKey>>,
+    /// The number of those extents that were processed.
+    processed: usize,
     /// Victims in which this round found a corrupt chunk.
-    damaged: BTreeSet<SegmentNumber>,
+    pub(super) damaged: BTreeSet<SegmentNumber>,
     /// Victims in which an earlier round found a corrupt chunk.
-    previously_corrupt: BTreeSet<SegmentNumber>,
+    pub(super) previously_corrupt: BTreeSet<SegmentNumber>,
 }
 
 /// The reason why a segment could not be removed.
@@ -137,20 +140,6 @@ struct DeferredSegment {
     remaining: u32,
 }
 
-/// An extent with chunks in the victims.
-struct Candidate {
-    key: FragmentKey,
-    row: Bytes,
-    runs: Arc<Runs>,
-}
-
-/// The extents to move, in index order.
-struct Candidates {
-    extents: Vec<Candidate>,
-    /// Whether the index may have more candidates after these.
-    more: bool,
-}
-
 impl SegmentLog {
     /// Runs one compaction step. The step removes unreferenced segments if there are any, and
     /// otherwise moves extents out of the segments with the most dead bytes.
@@ -162,16 +151,76 @@ impl SegmentLog {
     /// # Errors
     /// Returns [`StoreError::Full`] if there is no space for the copies, and
     /// [`StoreError::Stopped`] if the log has stopped. Returns [`StoreError::Damaged`] if an index
-    /// row is unreadable, because that row could point to any segment. No data is lost in any of
+    /// row is unreadable, because that row could point to a victim. No data is lost in any of
     /// these cases.
     pub async fn compact(&self, limits: CompactionLimits) -> Result<CompactionReport, StoreError> {
+        let schedule =
+            Schedule { dead_percent_min: limits.dead_percent_min, now: None, zero_after: None };
+        self.compaction_step(limits, schedule).await
+    }
+
+    /// Behaves like [`SegmentLog::compact`], and also reclaims dead bytes by their age, even in the
+    /// active segment. Chunks that have been dead for `zero_after` are overwritten with zeros.
+    ///
+    /// # Errors
+    /// Returns the errors of [`SegmentLog::compact`].
+    pub async fn compact_by_age(
+        &self,
+        limits: CompactionLimits,
+        now: UnixMillis,
+        zero_after: Option<Duration>,
+    ) -> Result<CompactionReport, StoreError> {
+        let schedule =
+            Schedule { dead_percent_min: limits.dead_percent_min, now: Some(now), zero_after };
+        self.compaction_step(limits, schedule).await
+    }
+
+    async fn compaction_step(
+        &self,
+        limits: CompactionLimits,
+        schedule: Schedule,
+    ) -> Result<CompactionReport, StoreError> {
         let mut state = self.inner.compaction.lock().await;
-        let usage = Arc::clone(&self.inner.usage);
-        let segments = self.inner.blocking(move || Ok(usage.closed_segments())).await?;
-        state.drop_removed_segments(&segments);
-        let dead = state.dead(&segments);
+        let inner = Arc::clone(&self.inner);
+        let Some(segments) = self.inner.blocking(move || inner.prepare_step(schedule)).await?
+        else {
+            return Ok(CompactionReport { step: CompactionStep::Copied, ..<_>::default() });
+        };
+        let mut report = Box::pin(self.free_space(&mut state, &segments, limits, schedule)).await?;
+        let is_idle = report.step == CompactionStep::Idle;
+        // A segment that awaits compaction is zeroed only if compaction cannot proceed.
+        let overdue = segments
+            .iter()
+            .find(|(_, it)| schedule.should_zero(it) && (is_idle || !schedule.should_compact(it)));
+        let mut has_progressed = false;
+        if let Some((number, _)) = overdue
+            && let Some(bytes) = self.inner.zero_dead_chunks(*number).await?
+        {
+            report.copied_bytes += bytes;
+            has_progressed = true;
+        }
+        let active = self.inner.usage.state.lock().totals.active();
+        if is_idle && active.is_some_and(|(_, segment)| schedule.should_close(&segment)) {
+            self.inner.submit(0, |reply| Work::Roll { reply }).await?;
+            has_progressed = true;
+        }
+        if is_idle && has_progressed {
+            report.step = CompactionStep::Copied;
+        }
+        Ok(report)
+    }
+
+    async fn free_space(
+        &self,
+        state: &mut CompactionState,
+        segments: &[(SegmentNumber, SegmentUsage)],
+        limits: CompactionLimits,
+        schedule: Schedule,
+    ) -> Result<CompactionReport, StoreError> {
+        state.drop_removed_segments(segments);
+        let dead = state.dead(segments);
         if !dead.is_empty() {
-            let report = self.inner.remove(dead.clone()).await?;
+            let report = self.inner.remove(&self.inner.begin_round(dead.clone()).await?).await?;
             if report.step == CompactionStep::Removed {
                 return Ok(report);
             }
@@ -185,16 +234,16 @@ impl SegmentLog {
                 let space = self.space().await?;
                 let free_space =
                     free_bytes(space).saturating_sub(self.inner.spare_bytes(space.total));
-                let victims = state.choose_victims(&segments, limits, free_space);
+                let victims = state.choose_victims(segments, schedule, free_space);
+                if victims.is_empty() {
+                    state.count_idle_step();
+                    return Ok(CompactionReport::default());
+                }
                 let previously_corrupt = state.previously_corrupt(&victims);
-                CompactionRound { victims, previously_corrupt, ..CompactionRound::default() }
+                CompactionRound { previously_corrupt, ..self.inner.begin_round(victims).await? }
             }
         };
-        if round.victims.is_empty() {
-            state.count_idle_step();
-            return Ok(CompactionReport::default());
-        }
-        let result = self.compact_segments(&mut state, round, limits).await;
+        let result = self.compact_segments(state, round, limits).await;
         if matches!(result, Err(StoreError::Full { .. })) {
             // A new round with fewer victims may fit.
             state.round = None;
@@ -209,18 +258,17 @@ impl SegmentLog {
         limits: CompactionLimits,
     ) -> Result<CompactionReport, StoreError> {
         let inner = &self.inner;
-        let found = inner.candidates(&round, limits.copied_max).await?;
-        let last = found.extents.last().map(|last| chunks_key(last.key, inner.usage.disk()));
+        let (found, processed) = inner.candidates(&round, limits.copied_max).await?;
         let segments = round.victims.iter().map(|victim| victim.0).collect();
         let mut report = CompactionReport { segments, ..CompactionReport::default() };
-        inner.move_all(&mut round, found.extents, &mut report).await?;
-        if let Some(last) = last.filter(|_| found.more) {
-            state.round = Some(CompactionRound { after: last, ..round });
+        inner.move_all(&mut round, found, &mut report).await?;
+        if processed < round.extents.len() {
+            state.round = Some(CompactionRound { processed, ..round });
             report.step = CompactionStep::Copied;
             return Ok(report);
         }
         state.round = None;
-        let removed = inner.remove(round.victims.clone()).await?;
+        let removed = inner.remove(&round).await?;
         report.freed_bytes = removed.freed_bytes;
         report.step = removed.step;
         for victim in round.victims {
@@ -273,7 +321,7 @@ impl CompactionState {
     }
 
     fn drop_removed_segments(&mut self, segments: &[(SegmentNumber, SegmentUsage)]) {
-        let exists = |number| segments.iter().any(|(other, _)| *other == number);
+        let exists = |number| segments.binary_search_by_key(&number, |(other, _)| *other).is_ok();
         if let Some(round) = &mut self.round {
             round.victims.retain(|number| exists(*number));
         }
@@ -281,40 +329,33 @@ impl CompactionState {
         self.deferred.retain(|number, _| exists(*number));
     }
 
-    /// Returns the segments without live bytes. Victims of the current round are returned only when
-    /// all of them are dead, so that one index scan covers them all.
+    /// Returns some segments without live bytes. The current round removes its own victims.
     fn dead(&self, segments: &[(SegmentNumber, SegmentUsage)]) -> BTreeSet<SegmentNumber> {
-        let dead: BTreeSet<SegmentNumber> = segments
-            .iter()
-            .filter(|(number, segment)| segment.live == 0 && !self.is_deferred(*number, 0))
-            .map(|(number, _)| *number)
-            .collect();
-        match &self.round {
-            Some(round) if !round.victims.is_subset(&dead) => &dead - &round.victims,
-            _ => dead,
-        }
+        let is_victim = |number| self.round.as_ref().is_some_and(|it| it.victims.contains(&number));
+        let dead = segments.iter().filter(|(_, segment)| segment.live == 0).map(|(it, _)| *it);
+        dead.filter(|it| !self.is_deferred(*it, 0) && !is_victim(*it)).take(REMOVALS_MAX).collect()
     }
 
     /// Selects the segments with the most dead bytes among the segments that reach the threshold
     /// and whose live bytes fit into `free_space`. If there is more than one victim, their live
     /// bytes must fit into half of `free_space`, because no victim frees space until the round
-    /// ends.
+    /// ends. Segments whose dead chunks are overdue come first.
     fn choose_victims(
         &self,
         segments: &[(SegmentNumber, SegmentUsage)],
-        limits: CompactionLimits,
+        schedule: Schedule,
         free_space: u64,
     ) -> BTreeSet<SegmentNumber> {
-        let percent = u64::from(limits.dead_percent_min.clamp(1, 100));
-        let is_due = |segment: &SegmentUsage| {
-            segment.dead().saturating_mul(100) >= segment.length.saturating_mul(percent)
-        };
         let mut due: Vec<(SegmentNumber, SegmentUsage)> = segments
             .iter()
-            .filter(|(number, segment)| !self.is_deferred(*number, segment.live) && is_due(segment))
+            .filter(|(number, segment)| {
+                !self.is_deferred(*number, segment.live) && schedule.should_compact(segment)
+            })
             .copied()
             .collect();
-        due.sort_by_key(|(_, segment)| std::cmp::Reverse(segment.dead()));
+        due.sort_by_key(|(_, segment)| {
+            std::cmp::Reverse((schedule.should_zero(segment), segment.dead()))
+        });
         let (mut victims, mut copied) = (BTreeSet::new(), 0_u64);
         for (number, segment) in due {
             let total = copied.saturating_add(segment.live);
@@ -339,212 +380,76 @@ impl Inner {
         (self.reader.meta().working_room() / 2).min(total / SPARE_DISK_DIVISOR).max(SPARE_BYTES)
     }
 
-    /// Returns the next extents with chunks in the victims, starting after the last processed row.
+    /// Returns the segments that a step may process, or `None` if the step was spent on a recount.
+    /// Blocks the calling thread.
+    fn prepare_step(
+        &self,
+        schedule: Schedule,
+    ) -> Result<Option<Vec<(SegmentNumber, SegmentUsage)>>, StoreError> {
+        if !self.usage.totals().are_complete() {
+            return self.recount(RECOUNT_BUDGET).map(|()| None);
+        }
+        if let Some(now) = schedule.now {
+            self.usage.totals().date_dead_chunks(now);
+        }
+        Ok(Some(self.usage.closed_segments()))
+    }
+
+    async fn begin_round(
+        self: &Arc<Self>,
+        victims: BTreeSet<SegmentNumber>,
+    ) -> Result<CompactionRound, StoreError> {
+        let inner = Arc::clone(self);
+        self.blocking(move || {
+            let surveys = Arc::new(inner.survey(victims.iter().copied(), ScanDepth::Headers)?);
+            let mut seen = BTreeSet::new();
+            let all = surveys.values().flat_map(|survey| &survey.extents).copied();
+            let extents = Arc::new(all.filter(|key| seen.insert(*key)).collect());
+            Ok(CompactionRound { victims, surveys, extents, ..CompactionRound::default() })
+        })
+        .await
+    }
+
+    /// Returns the next extents with live chunks in the victims, and the new number of processed
+    /// extents.
     async fn candidates(
         &self,
         round: &CompactionRound,
         copied_max: ByteCount,
-    ) -> Result<Candidates, StoreError> {
+    ) -> Result<(Vec<Candidate>, usize), StoreError> {
         let usage = Arc::clone(&self.usage);
-        let CompactionRound { victims, after, .. } = round.clone();
+        let CompactionRound { victims, extents, processed, .. } = round.clone();
         let find = move || {
-            let (mut copied, mut row_bytes) = (0_u64, 0_usize);
-            let mut found = Candidates { extents: Vec::new(), more: false };
-            usage.each_row(&after, &mut |key, row, runs| {
-                if !runs.bytes_by_segment().any(|(number, _)| victims.contains(&number)) {
-                    return Visit::Next;
-                }
+            let (mut found, mut copied, mut row_bytes) = (Vec::new(), 0_u64, 0_usize);
+            for (index, key) in extents.iter().copied().enumerate().skip(processed) {
+                let Some(row) = usage.row(key)? else { continue };
+                let runs = decode_runs(key, &row)?;
                 let sizes = victims.iter().filter_map(|victim| runs.bytes_in(*victim));
-                let Some(bytes) = sizes.reduce(u64::saturating_add) else { return Visit::Next };
+                let Some(bytes) = sizes.reduce(u64::saturating_add) else { continue };
                 copied = copied.saturating_add(bytes);
                 row_bytes = row_bytes.saturating_add(row.len());
                 let full = copied > copied_max.0
                     || row_bytes > ROW_BYTES_MAX
-                    || found.extents.len() >= EXTENTS_MAX;
-                if full && !found.extents.is_empty() {
-                    found.more = true;
-                    return Visit::Stop;
+                    || found.len() >= EXTENTS_MAX;
+                if full && !found.is_empty() {
+                    return Ok((found, index));
                 }
-                let row = Bytes::copy_from_slice(row);
-                found.extents.push(Candidate { key, row, runs: Arc::new(runs) });
-                Visit::Next
-            })?;
-            Ok(found)
+                found.push(Candidate { key, row, runs: Arc::new(runs) });
+            }
+            Ok((found, extents.len()))
         };
         self.blocking(find).await
     }
 
-    /// Moves every movable extent in `extents` out of the victims.
-    async fn move_all(
-        &self,
-        round: &mut CompactionRound,
-        extents: Vec<Candidate>,
-        report: &mut CompactionReport,
-    ) -> Result<(), StoreError> {
-        let (mut moves, mut bytes) = (Vec::new(), 0);
-        for extent in extents {
-            match self.copy_out(round, extent, report).await {
-                Ok(Some((copied, relocation))) => {
-                    report.copied_bytes += copied;
-                    bytes += copied;
-                    moves.push(relocation);
-                }
-                Ok(None) => {}
-                Err(error) => {
-                    // Commit the copies made so far, so that they are not wasted.
-                    report.moved_extents += self.move_rows(moves).await.unwrap_or_default();
-                    return Err(error);
-                }
-            }
-            if moves.len() >= MOVES_PER_SYNC || bytes >= BYTES_PER_SYNC {
-                report.moved_extents += self.move_rows(std::mem::take(&mut moves)).await?;
-                bytes = 0;
-            }
-        }
-        report.moved_extents += self.move_rows(moves).await?;
-        Ok(())
-    }
-
-    /// Copies an extent's chunks out of the victims. Returns `None` if the extent cannot be moved
-    /// now.
-    ///
-    /// If a chunk in a victim fails verification, all of the extent's chunks in that victim stay in
-    /// place. The victim is then retained until the extent is rewritten or deleted, or until a
-    /// retry can read the chunk.
-    async fn copy_out(
-        &self,
-        round: &mut CompactionRound,
-        extent: Candidate,
-        report: &mut CompactionReport,
-    ) -> Result<Option<(u64, Move)>, StoreError> {
-        let mut copies: BTreeMap<u32, ChunkLocation> = BTreeMap::new();
-        let mut is_corrupt = false;
-        for victim in &round.victims {
-            // Verify first, so that each retry does not copy part of an extent that cannot be
-            // moved.
-            let checked = match round.previously_corrupt.contains(victim) {
-                true => self.check(*victim, &extent).await,
-                false => Ok(()),
-            };
-            let copied = match checked {
-                Ok(()) => self.copy_from(*victim, &extent).await,
-                Err(error) => Err(error),
-            };
-            match copied {
-                Ok(Some(copied)) => copies.extend(copied),
-                Ok(None) => return Ok(None),
-                Err(StoreError::Damaged { .. }) => {
-                    is_corrupt = true;
-                    round.damaged.insert(*victim);
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        let Candidate { key, row, runs } = extent;
-        if is_corrupt {
-            report.damaged.push((key.extent, key.fragment));
-        }
-        if copies.is_empty() {
-            return Ok(None);
-        }
-        let mut moved = Runs::default();
-        for (number, located) in (0..).zip(runs.iter()) {
-            moved.push(copies.get(&number).copied().unwrap_or(located));
-        }
-        let bytes = copies.values().map(ChunkLocation::bytes).sum();
-        let chunks = moved.chunks();
-        let row_after = IndexRow::Sealed(moved).encode();
-        Ok(Some((bytes, Move { key, expected: row, row: row_after, chunks })))
-    }
-
-    /// Reads and verifies all of an extent's chunks in `victim`.
-    async fn check(&self, victim: SegmentNumber, extent: &Candidate) -> Result<(), StoreError> {
-        for mut range in extent.runs.chunks_in(victim) {
-            while range.start < range.end {
-                let read = self.read_current(extent, range.clone()).await?;
-                if read.is_empty() {
-                    return Ok(());
-                }
-                let read = u32::try_from(read.len()).unwrap_or(u32::MAX);
-                range.start = range.start.saturating_add(read);
-            }
-        }
-        Ok(())
-    }
-
-    /// Copies an extent's chunks out of one segment and returns their new locations. Returns `None`
-    /// if the extent cannot be moved now.
-    async fn copy_from(
-        &self,
-        victim: SegmentNumber,
-        extent: &Candidate,
-    ) -> Result<Option<BTreeMap<u32, ChunkLocation>>, StoreError> {
-        let mut copies: BTreeMap<u32, ChunkLocation> = BTreeMap::new();
-        for mut range in extent.runs.chunks_in(victim) {
-            while range.start < range.end {
-                let read = self.read_current(extent, range.clone()).await?;
-                if read.is_empty() {
-                    return Ok(None);
-                }
-                let next =
-                    range.start.saturating_add(u32::try_from(read.len()).unwrap_or(u32::MAX));
-                let numbers = range.start..next;
-                let locations = self.copy(extent.key, numbers.clone(), read).await?;
-                copies.extend(numbers.zip(locations));
-                range.start = next;
-            }
-        }
-        Ok(Some(copies))
-    }
-
-    /// Reads some of an extent's chunks. Returns no chunks if the extent's index row has changed or
-    /// is being deleted.
-    async fn read_current(
-        &self,
-        extent: &Candidate,
-        chunks: Range<u32>,
-    ) -> Result<Vec<CheckedChunk>, StoreError> {
-        let (usage, reader) = (Arc::clone(&self.usage), Arc::clone(&self.reader));
-        let (key, row, runs) = (extent.key, extent.row.clone(), Arc::clone(&extent.runs));
-        let read = move || -> Result<Vec<CheckedChunk>, StoreError> {
-            if !usage.is_current(key, &row)? {
-                return Ok(Vec::new());
-            }
-            reader.read_many(key, &runs, chunks).into_iter().collect()
-        };
-        self.blocking(read).await
-    }
-
-    /// Appends chunks to the end of the log.
-    async fn copy(
-        &self,
-        key: FragmentKey,
-        numbers: Range<u32>,
-        read: Vec<CheckedChunk>,
-    ) -> Result<Vec<ChunkLocation>, StoreError> {
-        let bytes = read.iter().map(|(_, payload)| payload.len() + HEADER_BYTES).sum();
-        let chunks: Vec<_> =
-            numbers.zip(read).map(|(number, (crc, payload))| (number, crc, payload)).collect();
-        BYTES_COMPACTED.inc_by(saturating_u64(bytes));
-        self.submit(bytes, |reply| Work::Copy { key, chunks, reply }).await
-    }
-
-    async fn move_rows(&self, moves: Vec<Move>) -> Result<u64, StoreError> {
-        if moves.is_empty() {
-            return Ok(0);
-        }
-        let bytes = moves.iter().map(|relocation| relocation.row.len() + HEADER_BYTES).sum();
-        self.submit(bytes, |reply| Work::Move { moves, reply }).await
-    }
-
-    /// Removes the unreferenced segments among `segments`.
+    /// Removes the victims of `round` that no index row points to.
     async fn remove(
         self: &Arc<Self>,
-        segments: BTreeSet<SegmentNumber>,
+        round: &CompactionRound,
     ) -> Result<CompactionReport, StoreError> {
+        let (segments, surveys) = (round.victims.clone(), Arc::clone(&round.surveys));
         // The order matters. After the writer replies, no open extent has chunks in these segments,
-        // so no new row can point to them. No earlier seal will be replayed either, so the index
-        // scan that follows sees the rows that a restart would find or derive.
+        // so no new row can point to them. No earlier seal will be replayed either, so the
+        // lookups that follow see the rows that a restart would find or derive.
         let settled = match is_planted(Mutation::UnlinkUnsettled) {
             true => segments,
             false => self.submit(0, |reply| Work::Checkpoint { segments, reply }).await?,
@@ -552,7 +457,7 @@ impl Inner {
         probe::crash_point("segments checkpointed but not yet unlinked");
         let inner = Arc::clone(self);
         self.blocking(move || {
-            let unneeded = inner.usage.unreferenced(settled)?;
+            let unneeded = inner.unreferenced(settled, &surveys)?;
             inner.unlink(unneeded)
         })
         .await
@@ -563,9 +468,9 @@ impl Inner {
         let mut report = CompactionReport::default();
         for number in segments {
             // A cancelled call may still be removing the same segment.
-            let Some(segment) = self.usage.retire(number) else { continue };
+            let Some(segment) = self.usage.totals().remove(number) else { continue };
             if let Err(error) = self.files.remove(number) {
-                self.usage.restore(number, segment);
+                *self.usage.totals().edit(number) = segment;
                 return Err(error);
             }
             log::info!(segment = number.0, bytes = segment.length, "removed a dead segment");

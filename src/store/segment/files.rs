@@ -97,7 +97,13 @@ impl SegmentFiles {
 
     /// Removes a segment permanently. The removal is durable once the directory is synced.
     pub(super) fn remove(&self, number: SegmentNumber) -> Result<(), StoreError> {
-        self.disk.remove(&number.file_name())?;
+        let name = number.file_name();
+        // A file that was lost counts as removed.
+        if let Err(error) = self.disk.remove(&name)
+            && self.disk.list()?.contains(&name)
+        {
+            return Err(error);
+        }
         let mut open = self.open.lock();
         open.removed.insert(number);
         let file = open.files.remove(&number);

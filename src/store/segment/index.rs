@@ -10,6 +10,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::record::{HEADER_LENGTH, RecordAddress};
 use super::{FragmentKey, SegmentNumber};
+use crate::error::StoreError;
+use crate::meta::Family;
 use quorate_base::types::{DiskId, ExtentId};
 
 const ROW_FORMAT: u16 = 1;
@@ -90,6 +92,12 @@ impl Runs {
     /// Returns the segment and size in bytes of each run.
     pub(super) fn bytes_by_segment(&self) -> impl Iterator<Item = (SegmentNumber, u64)> + '_ {
         self.0.iter().map(|run| (run.first.segment, run.bytes()))
+    }
+
+    /// Returns the segments of the chunks that `successor` no longer has in the same place.
+    pub(super) fn segments_vacated_by(&self, successor: &Self) -> Vec<SegmentNumber> {
+        let vacated = self.0.iter().filter(|run| !successor.0.contains(run));
+        vacated.map(|run| run.first.segment).collect()
     }
 
     /// Returns the segment of the last chunk. The seal is in or near that segment.
@@ -187,6 +195,21 @@ pub(super) fn sealed_runs(row: &[u8]) -> Option<Runs> {
     match IndexRow::decode(row) {
         Some((IndexRow::Sealed(runs), [])) => Some(runs),
         _ => None,
+    }
+}
+
+/// Decodes the runs of a `Family::Chunks` row. A suspect extent has none.
+pub(super) fn decode_runs(key: FragmentKey, row: &[u8]) -> Result<Runs, StoreError> {
+    match IndexRow::decode(row) {
+        Some((IndexRow::Sealed(runs), [])) => Ok(runs),
+        Some((IndexRow::Suspect, [])) => Ok(Runs::default()),
+        _ => Err(StoreError::Damaged {
+            path: Family::Chunks.name().into(),
+            reason: format!(
+                "cannot decode the index row of extent {}; rewrite or delete the extent",
+                key.extent
+            ),
+        }),
     }
 }
 

@@ -26,13 +26,15 @@ use crate::error::StoreError;
 use crate::meta::{Batch, MetaStore};
 use crate::metrics::SEGMENT_LATENCY;
 use quorate_base::codec::Crc32c;
-use quorate_base::env::{TaskHandle, Tasks, blocking};
+use quorate_base::env::{TaskHandle, Tasks, blocking, log};
 use quorate_base::types::{DiskId, ExtentId};
 
 /// Maximum size of an extent record in bytes.
 const RECORD_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of chunks in an extent.
 const CHUNKS_MAX: u32 = 1 << 16;
+/// The budget of a recount at startup. It suffices for a small store.
+const STARTUP_RECOUNT_BUDGET: usize = 16;
 
 /// The segment log of one disk. Clones share one writer, which stops when the last clone is
 /// dropped.
@@ -50,6 +52,9 @@ pub(super) struct Inner {
     pub(super) usage: Arc<UsageTracker>,
     pub(super) unregistered: Arc<UnregisteredQueue>,
     pub(super) headroom: Arc<Headroom>,
+    pub(super) group: LogGroup,
+    /// The size of a full segment in bytes.
+    segment_size: u64,
     /// The compaction state. The lock serializes compaction steps.
     pub(super) compaction: tokio::sync::Mutex<CompactionState>,
     tasks: Arc<dyn Tasks>,
@@ -102,14 +107,14 @@ impl SegmentLog {
         let (recovering, rows) = (Arc::clone(&files), Arc::clone(&meta));
         let reserve = Reserve { segment: options.segment_size.0, metadata: meta.working_room() };
         let recovered = blocking(&tasks, move || {
-            let recovered = recover(&recovering, &*rows, options.disk, shared_index.as_deref())?;
-            let usage = UsageTracker::open(options.disk, rows, &recovered.lengths)?;
-            Ok((recovered, Arc::new(usage), Arc::new(Headroom::open(recovering, reserve)?)))
+            let usage = match &shared_index {
+                Some(shared_index) => shared_index.attach(options.disk)?,
+                None => UsageTracker::load(options.disk, Arc::clone(&rows))?,
+            };
+            let recovered = recover(&recovering, &*rows, &usage, shared_index.as_deref())?;
+            Ok((recovered, usage, Arc::new(Headroom::open(recovering, reserve)?)))
         });
         let (recovered, usage, headroom) = recovered.await.unwrap_or(Err(StoreError::Stopping))?;
-        if let Some(shared_index) = &group.shared_index {
-            shared_index.attach(&usage);
-        }
         let unregistered = Arc::clone(&group.unregistered);
         let writer = Writer::new(
             options,
@@ -117,7 +122,7 @@ impl SegmentLog {
             Arc::clone(&files),
             &recovered,
             Arc::clone(&usage),
-            group,
+            group.clone(),
             Arc::clone(&headroom),
         )?;
         let queue_bytes_max = u32::try_from(options.queue_bytes_max.0).unwrap_or(u32::MAX).max(1);
@@ -137,12 +142,16 @@ impl SegmentLog {
             usage,
             unregistered,
             headroom,
+            group,
+            segment_size: options.segment_size.0,
             compaction,
             tasks,
             queue_bytes_max,
             _task: task,
         };
-        Ok((Self { inner: Arc::new(inner), source: WriteSource::Client }, recovered.report))
+        let inner = Arc::new(inner);
+        inner.resume_recount().await;
+        Ok((Self { inner, source: WriteSource::Client }, recovered.report))
     }
 
     /// Returns a handle for repair writes, which may use part of the free space reserve.
@@ -155,7 +164,9 @@ impl SegmentLog {
         Self { inner: Arc::clone(&self.inner), source }
     }
 
-    pub(super) fn disk(&self) -> DiskId {
+    /// Returns the id of the log's disk.
+    #[must_use]
+    pub fn disk(&self) -> DiskId {
         self.inner.usage.disk()
     }
 
@@ -323,8 +334,8 @@ impl SegmentLog {
     /// # Errors
     /// Returns an error if the metadata store cannot be synced.
     pub async fn checkpoint(&self) -> Result<(), StoreError> {
-        let reader = Arc::clone(&self.inner.reader);
-        self.inner.blocking(move || reader.meta().sync()).await
+        let inner = Arc::clone(&self.inner);
+        self.inner.blocking(move || inner.usage.save().and(inner.reader.meta().sync())).await
     }
 
     /// Returns the error that has stopped all writes until the node restarts, or `None` if the log
@@ -337,7 +348,7 @@ impl SegmentLog {
     /// Returns size statistics for `/metrics`.
     #[must_use]
     pub fn figures(&self) -> SegmentStats {
-        self.inner.usage.stats()
+        self.inner.usage.stats(self.inner.segment_size)
     }
 
     /// Returns the disk's size and free space, including the reserve.
@@ -351,6 +362,18 @@ impl SegmentLog {
 }
 
 impl Inner {
+    /// Starts to complete the totals, if necessary. Compaction continues the recount, so a failure
+    /// does not prevent startup.
+    async fn resume_recount(self: &Arc<Self>) {
+        if self.usage.totals().are_complete() {
+            return;
+        }
+        let inner = Arc::clone(self);
+        if let Err(error) = self.blocking(move || inner.recount(STARTUP_RECOUNT_BUDGET)).await {
+            log::error!(%error, "failed to count the live bytes of the segments");
+        }
+    }
+
     /// Runs `work` on a blocking thread.
     pub(super) async fn blocking<T: Send + 'static>(
         &self,

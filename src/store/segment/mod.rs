@@ -64,8 +64,8 @@
 //!   row is moved only if it is still the row whose chunks were copied.
 //! - *The extent is still being written.* No row refers to its chunks yet, but the writer tracks
 //!   them and their segments are retained.
-//! - *A reader has looked up the old location.* The bytes at that location never change. If the
-//!   file is gone or the read fails for another reason, the reader reloads the row. It returns
+//! - *A reader has looked up the old location.* That location never holds other data. If the
+//!   file is gone, the chunk was zeroed or the read fails, the reader reloads the row. It returns
 //!   `Damaged` only if the row still points to the same location.
 //! - *A chunk is corrupt.* The chunk is not copied and its extent is not moved. Reads still return
 //!   `Damaged`, and the segment is retained until the extent is rewritten or deleted. Compaction
@@ -80,7 +80,8 @@
 //! 4. A segment is removed only when no row points to it and no row can point to it later. This
 //!    requires two conditions. First, the durable position is past the segment, so that no replayed
 //!    seal refers to the segment. Second, no unsealed extent has chunks in the segment. After both
-//!    conditions hold, a scan of the whole index must find no reference to the segment.
+//!    conditions hold, the rows of all extents that the segment's records name must point
+//!    elsewhere. If a record is unreadable, all rows of the index must point elsewhere.
 //! 5. Compaction never creates a row. It only replaces a row with one that points to identical
 //!    bytes.
 //! 6. An extent's row in `Family::Fresh` is written together with the rows of a seal, and never by
@@ -96,14 +97,22 @@ mod inventory;
 mod log;
 mod reader;
 mod record;
+mod recount;
 mod recovery;
+mod relocation;
 mod request;
 mod scan;
+mod schedule;
+mod scrub;
 mod shared_index;
+mod stored_totals;
+mod survey;
 mod tail_rewrite;
+mod totals;
 mod unregistered;
 mod usage;
 mod writer;
+mod zeroing;
 
 use std::path::PathBuf;
 
@@ -116,6 +125,9 @@ pub use inventory::{StoredExtent, UnregisteredExtent, VerifiedExtent};
 pub use log::SegmentLog;
 pub use reader::{CachedExtent, CheckedChunk};
 pub use recovery::{CorruptSpan, RecoveryReport, TornTail};
+pub use schedule::SETTLED_DEAD_PERCENT;
+pub use scrub::ScrubReport;
+pub use stored_totals::note_boot;
 
 use super::error::StoreError;
 use bytes::Bytes;

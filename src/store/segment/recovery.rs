@@ -2,19 +2,19 @@
 //! corruption.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::files::SegmentFiles;
-use super::index::{
-    IndexRow, Runs, chunks_key, decode_position, encode_position, extent_key, position_key,
-    sealed_runs,
-};
+use super::index::{IndexRow, Runs, chunks_key, extent_key, sealed_runs};
 use super::reader::read_checked;
 use super::record::{FileHeader, HEADER_LENGTH, RecordAddress, RecordKind};
 use super::scan::{BadSpan, FoundSeal, LostRecords, SegmentScan, scan};
 use super::shared_index::SharedIndex;
 use super::tail_rewrite::rewrite_tail;
+use super::totals::CountedKeys;
+use super::usage::UsageTracker;
 use super::{FragmentKey, SegmentNumber};
 use crate::disk::Create;
 use crate::error::StoreError;
@@ -82,22 +82,18 @@ pub(super) struct RecoveredLog {
     pub(super) active: Option<RecordAddress>,
     /// The number of the next segment.
     pub(super) next: SegmentNumber,
-    /// The position up to which all rows have been derived.
-    pub(super) position: Option<RecordAddress>,
-    /// The length of every segment in bytes.
-    pub(super) lengths: BTreeMap<SegmentNumber, u64>,
 }
 
-/// Recovers the log of `disk`. Blocks the calling thread.
+/// Recovers a log. Segments before the stored position are not opened. Blocks the calling thread.
 pub(super) fn recover(
     files: &SegmentFiles,
     meta: &dyn MetaStore,
-    disk: DiskId,
+    usage: &Arc<UsageTracker>,
     shared_index: Option<&SharedIndex>,
 ) -> Result<RecoveredLog, StoreError> {
     let mut numbers: Vec<SegmentNumber> =
         files.disk().list()?.iter().filter_map(|name| SegmentNumber::parse(name)).collect();
-    let stored_position = read_position(meta, disk)?;
+    let (disk, stored_position) = (usage.disk(), usage.position());
     remove_unused(files, disk, &mut numbers, stored_position)?;
     let mut recovery = Recovery {
         files,
@@ -111,25 +107,27 @@ pub(super) fn recover(
         },
         tail_is_clean: true,
     };
-    let mut lengths = BTreeMap::new();
     if let Some(stored_position) = stored_position
         && !numbers.contains(&stored_position.segment)
     {
         recovery.record_corruption(stored_position.segment, 0, stored_position.offset);
     }
-    for number in numbers {
-        let from = stored_position.map_or(0, |stored_position| {
-            match stored_position.segment.cmp(&number) {
-                std::cmp::Ordering::Less => 0,
-                std::cmp::Ordering::Equal => stored_position.offset,
-                std::cmp::Ordering::Greater => u64::MAX,
-            }
-        });
-        lengths.insert(number, recovery.segment(number, from)?);
+    let start = stored_position.unwrap_or(RecordAddress { segment: SegmentNumber(0), offset: 0 });
+    for number in numbers.iter().copied().filter(|number| *number >= start.segment) {
+        let from = if number == start.segment { start.offset } else { 0 };
+        usage.set_length(number, recovery.segment(number, from)?);
     }
     // The writer will append to the last segment, whose directory entry may not be durable yet.
     files.disk().sync_folder()?;
-    recovery.finish(meta, stored_position, lengths)
+    let recovered = recovery.finish(meta, stored_position, usage)?;
+    let mut totals = usage.totals();
+    totals.adopt_files(&numbers);
+    if stored_position.is_none() && numbers.is_empty() {
+        // A new disk has no extents to count.
+        totals.scanned = CountedKeys::All;
+        totals.absorb_recount();
+    }
+    Ok(recovered)
 }
 
 /// Removes the last segment if it has neither a valid header nor seals, which means that a crash
@@ -152,14 +150,6 @@ fn remove_unused(
         numbers.pop();
     }
     Ok(())
-}
-
-fn read_position(meta: &dyn MetaStore, disk: DiskId) -> Result<Option<RecordAddress>, StoreError> {
-    let Some(row) = meta.get(Family::Local, &position_key(disk))? else { return Ok(None) };
-    decode_position(&row).map(Some).ok_or_else(|| StoreError::Damaged {
-        path: Family::Local.name().into(),
-        reason: format!("cannot decode the segment log position of disk {disk}"),
-    })
 }
 
 /// The records found in the segments, in log order.
@@ -185,15 +175,12 @@ impl Recovery<'_> {
     /// Recovers one segment, starting at offset `from`, and returns its length.
     fn segment(&mut self, number: SegmentNumber, from: u64) -> Result<u64, StoreError> {
         let file = self.files.get_or_open(number)?;
-        if from == u64::MAX {
-            return file.length();
-        }
         if Some(number) == self.last {
             // Rewrite the tail before scanning it, so that the scan sees the bytes that are
             // actually on disk.
             rewrite_tail(&*file, from)?;
         }
-        let mut found = scan(std::sync::Arc::clone(&file), self.disk, number, from)?;
+        let mut found = scan(Arc::clone(&file), self.disk, number, from)?;
         if found.header == FileHeader::Foreign {
             return Err(number.corruption_error(format!(
                 "the segment does not belong to disk {}, or was written by a newer release; \
@@ -301,10 +288,9 @@ impl Recovery<'_> {
         mut self,
         meta: &dyn MetaStore,
         stored_position: Option<RecordAddress>,
-        lengths: BTreeMap<SegmentNumber, u64>,
+        usage: &Arc<UsageTracker>,
     ) -> Result<RecoveredLog, StoreError> {
-        let mut rows =
-            DerivedRows { meta, disk: self.disk, batch: Batch::new(), replayed: BTreeMap::new() };
+        let mut rows = DerivedRows { meta, usage, batch: Batch::new(), replayed: BTreeMap::new() };
         if is_planted(Mutation::SkipReplay) {
             self.replay.seals.clear();
         }
@@ -330,15 +316,15 @@ impl Recovery<'_> {
         }
         self.report.suspects.truncate(REPORTED_MAX);
         if let Some(end) = self.replay.end.filter(|end| Some(*end) != stored_position) {
-            rows.batch.put(Family::Local, position_key(self.disk), encode_position(end));
+            let write = |rows| meta.write(&[rows], Durability::Synced);
+            usage.advance(end, &[], std::mem::take(&mut rows.batch), write)?;
         }
         rows.flush(Durability::Synced)?;
         let newest = self.last.max(stored_position.map(|stored_position| stored_position.segment));
         let next = newest.map_or(SegmentNumber(1), SegmentNumber::next);
         let clean = self.tail_is_clean && newest == self.last;
         let active = self.replay.end.filter(|end| clean && Some(end.segment) == self.last);
-        let position = self.replay.end.or(stored_position);
-        Ok(RecoveredLog { report: self.report, active, next, position, lengths })
+        Ok(RecoveredLog { report: self.report, active, next })
     }
 
     /// Derives the rows of one seal.
@@ -372,6 +358,7 @@ impl Recovery<'_> {
             }
             shared_index.evict(seal.key, other, &mut rows.batch);
         }
+        rows.usage.announce_change(seal.key, &mut rows.batch);
         rows.batch.put(Family::Chunks, chunks_key(seal.key, self.disk), seal.row.clone());
         if !moved || before.is_none() {
             let is_complete =
@@ -422,7 +409,7 @@ enum Absence {
 /// A buffer of derived rows that have not yet been written.
 struct DerivedRows<'a> {
     meta: &'a dyn MetaStore,
-    disk: DiskId,
+    usage: &'a Arc<UsageTracker>,
     batch: Batch,
     /// The latest replayed index row of each extent.
     replayed: BTreeMap<FragmentKey, Bytes>,
@@ -433,7 +420,7 @@ impl DerivedRows<'_> {
     fn current(&self, key: FragmentKey) -> Result<Option<Bytes>, StoreError> {
         match self.replayed.get(&key) {
             Some(row) => Ok(Some(row.clone())),
-            None => self.meta.get(Family::Chunks, &chunks_key(key, self.disk)),
+            None => self.usage.row(key),
         }
     }
 

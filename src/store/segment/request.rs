@@ -29,6 +29,8 @@ pub(super) enum Work {
     Copy { key: FragmentKey, chunks: Vec<(u32, Crc32c, Bytes)>, reply: Reply<Vec<ChunkLocation>> },
     /// Makes copies durable, replaces the index rows and returns the number of moved rows.
     Move { moves: Vec<Move>, reply: Reply<u64> },
+    /// Closes the active segment and starts a new one.
+    Roll { reply: Reply },
     /// Makes all rows and the log position durable. Returns the members of `segments` to which no
     /// new index row can point.
     Checkpoint { segments: BTreeSet<SegmentNumber>, reply: Reply<BTreeSet<SegmentNumber>> },
@@ -50,6 +52,7 @@ impl Work {
             }
             Self::Extent(_, _, Action::Chunk { .. } | Action::Abandon) => {}
             Self::Copy { reply, .. } => drop(reply.send(Err(error.clone()))),
+            Self::Roll { reply } => drop(reply.send(Err(error.clone()))),
             Self::Move { reply, .. } => drop(reply.send(Err(error.clone()))),
             Self::Checkpoint { reply, .. } => drop(reply.send(Err(error.clone()))),
         }

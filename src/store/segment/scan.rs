@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::index::{IndexRow, take_u32};
+use super::index::{ChunkLocation, IndexRow, take_u32};
 use super::record::{
     FileHeader, HEADER_BYTES, HEADER_LENGTH, RECORD_MAGIC, RecordAddress, RecordHeader, RecordKind,
     decode_file_header,
@@ -17,6 +17,10 @@ use quorate_base::types::DiskId;
 
 /// Size of the read-ahead window in bytes.
 const WINDOW_BYTES: usize = 1 << 20;
+/// The chunk length in bytes from which skipping payloads is cheaper than reading them.
+const SKIPPED_CHUNK_BYTES_MIN: u32 = 128 << 10;
+/// Size of the read-ahead window in bytes while payloads are skipped.
+const HEADER_WINDOW_BYTES: usize = 4096;
 /// Granularity in bytes at which unreadable ranges are skipped.
 const SECTOR_BYTES: u64 = 4096;
 
@@ -89,6 +93,73 @@ pub(super) fn scan(
     Ok(found)
 }
 
+/// The parts of each record that [`list_chunks`] reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ScanDepth {
+    Headers,
+    Payloads,
+}
+
+/// A chunk record whose header is intact.
+pub(super) struct FoundChunk {
+    pub(super) key: FragmentKey,
+    pub(super) number: u32,
+    pub(super) location: ChunkLocation,
+    /// Whether the payload was read and matched its checksum.
+    pub(super) is_intact: bool,
+    /// Whether the payload was read and consists of zeros.
+    pub(super) is_blank: bool,
+}
+
+/// The chunks of a segment, in file order.
+#[derive(Default)]
+pub(super) struct ChunkList {
+    pub(super) chunks: Vec<FoundChunk>,
+    /// The number of bytes that the list covers.
+    pub(super) length: u64,
+    /// Whether valid records cover all those bytes, so that no chunk is missing from the list.
+    pub(super) is_complete: bool,
+}
+
+impl ChunkList {
+    /// Returns the index of the record at `location`, if that record is chunk `number` of `key`.
+    pub(super) fn find(
+        &self,
+        key: FragmentKey,
+        number: u32,
+        location: ChunkLocation,
+    ) -> Option<usize> {
+        let index = self.chunks.partition_point(|chunk| chunk.location.address < location.address);
+        let chunk = self.chunks.get(index)?;
+        ((chunk.key, chunk.number, chunk.location) == (key, number, location)).then_some(index)
+    }
+}
+
+/// Lists the chunks in the first `length` bytes of `file`. Blocks the calling thread.
+pub(super) fn list_chunks(
+    file: Arc<dyn DiskFile>,
+    disk: DiskId,
+    segment: SegmentNumber,
+    length: u64,
+    depth: ScanDepth,
+) -> ChunkList {
+    let mut scanner = Scanner { window: Window::new(file, length), disk, segment, length };
+    let (mut chunks, mut is_complete, mut position) = (Vec::new(), true, HEADER_LENGTH);
+    while position < length {
+        let header = scanner.header(position).filter(|it| position + it.record_length() <= length);
+        let Some(header) = header else {
+            is_complete = false;
+            position = scanner.resynchronise(position + 1);
+            continue;
+        };
+        if header.kind == RecordKind::Chunk {
+            chunks.push(scanner.chunk(position, &header, depth));
+        }
+        position += header.record_length();
+    }
+    ChunkList { chunks, length, is_complete: is_complete && position == length }
+}
+
 struct Scanner {
     window: Window,
     disk: DiskId,
@@ -118,6 +189,27 @@ impl Scanner {
             None => found.bad.push(bad_record(position, end.min(self.length), &header)),
         }
         end
+    }
+
+    fn chunk(&mut self, position: u64, header: &RecordHeader, depth: ScanDepth) -> FoundChunk {
+        let length = usize::try_from(header.length).unwrap_or(usize::MAX);
+        let payload = match depth {
+            ScanDepth::Payloads => self.window.view(position + HEADER_LENGTH, length).ok(),
+            ScanDepth::Headers => {
+                let is_large = header.length >= SKIPPED_CHUNK_BYTES_MIN;
+                self.window.read_ahead = if is_large { HEADER_WINDOW_BYTES } else { WINDOW_BYTES };
+                None
+            }
+        };
+        let payload = payload.filter(|bytes| bytes.len() == length);
+        let address = RecordAddress { segment: self.segment, offset: position };
+        FoundChunk {
+            key: header.key,
+            number: header.chunk,
+            location: ChunkLocation { address, length: header.length },
+            is_intact: payload.is_some_and(|bytes| header.payload.matches(bytes)),
+            is_blank: payload.is_some_and(|bytes| bytes.iter().all(|byte| *byte == 0)),
+        }
     }
 
     fn header(&mut self, position: u64) -> Option<RecordHeader> {
@@ -177,19 +269,21 @@ fn parse_seal(payload: &[u8]) -> Option<(Bytes, Bytes)> {
 struct Window {
     file: Arc<dyn DiskFile>,
     file_length: u64,
+    /// Minimum size of a read in bytes.
+    read_ahead: usize,
     start: u64,
     bytes: Vec<u8>,
 }
 
 impl Window {
     fn new(file: Arc<dyn DiskFile>, file_length: u64) -> Self {
-        Self { file, file_length, start: 0, bytes: Vec::new() }
+        Self { file, file_length, read_ahead: WINDOW_BYTES, start: 0, bytes: Vec::new() }
     }
 
     /// Returns `length` bytes from `position`, or fewer at the end of the file.
     fn view(&mut self, position: u64, length: usize) -> Result<&[u8], StoreError> {
         if !self.contains(position, length) {
-            self.load(position, length.max(WINDOW_BYTES))
+            self.load(position, length.saturating_add(self.read_ahead))
                 .or_else(|_| self.load(position, length))?;
         }
         let from = usize::try_from(position.saturating_sub(self.start)).unwrap_or(usize::MAX);
@@ -210,14 +304,18 @@ impl Window {
         position >= self.start && end <= self.start + saturating_u64(self.bytes.len())
     }
 
+    /// Moves the window to `position`. Buffered bytes are not read again, so that the reads of a
+    /// scan are strictly sequential.
     fn load(&mut self, position: u64, length: usize) -> Result<(), StoreError> {
         let left = usize::try_from(self.file_length.saturating_sub(position)).unwrap_or(length);
-        self.bytes.clear();
-        self.start = position;
         let mut bytes = std::mem::take(&mut self.bytes);
-        bytes.resize(length.min(left), 0);
-        let filled = self.file.read_at(position, &mut bytes)?;
-        bytes.truncate(filled);
+        let passed = position.checked_sub(self.start).and_then(|it| usize::try_from(it).ok());
+        bytes.drain(..passed.unwrap_or(usize::MAX).min(bytes.len()));
+        self.start = position;
+        let kept = bytes.len();
+        bytes.resize(length.min(left).max(kept), 0);
+        let filled = self.file.read_at(position + saturating_u64(kept), &mut bytes[kept..])?;
+        bytes.truncate(kept + filled);
         self.bytes = bytes;
         Ok(())
     }

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 use super::FragmentKey;
 use super::index::{chunks_key, disk_in_chunks_key, extent_key};
+use super::stored_totals;
 use super::unregistered::UnregisteredQueue;
 use super::usage::UsageTracker;
 use crate::error::StoreError;
@@ -30,12 +31,19 @@ pub(super) struct LogGroup {
     pub(super) shared_index: Option<Arc<SharedIndex>>,
     /// Number of logs that share the open file budget.
     pub(super) logs: usize,
+    /// Held by the log that is recounting the totals of all logs.
+    pub(super) counting: Arc<Mutex<()>>,
 }
 
 impl LogGroup {
     /// Returns the state for a node with a single log.
     pub(super) fn single() -> Self {
-        Self { unregistered: Arc::new(UnregisteredQueue::new()), shared_index: None, logs: 1 }
+        Self {
+            unregistered: Arc::new(UnregisteredQueue::new()),
+            shared_index: None,
+            logs: 1,
+            counting: Arc::default(),
+        }
     }
 }
 
@@ -52,9 +60,19 @@ impl SharedIndex {
         Self { meta, trackers: Mutex::default(), sealing: Mutex::default() }
     }
 
-    /// Attaches a log that was opened.
-    pub(super) fn attach(&self, usage: &Arc<UsageTracker>) {
-        self.trackers.lock().insert(usage.disk(), Arc::clone(usage));
+    /// Attaches `disk` unless it is attached, and returns its tracker. Blocks the calling thread.
+    pub(super) fn attach(&self, disk: DiskId) -> Result<Arc<UsageTracker>, StoreError> {
+        if let Some(usage) = self.trackers.lock().get(&disk) {
+            return Ok(Arc::clone(usage));
+        }
+        let usage = UsageTracker::load(disk, Arc::clone(&self.meta))?;
+        self.trackers.lock().insert(disk, Arc::clone(&usage));
+        Ok(usage)
+    }
+
+    /// Returns the trackers of the attached disks, including those that are offline.
+    pub(super) fn trackers(&self) -> Vec<Arc<UsageTracker>> {
+        self.trackers.lock().values().cloned().collect()
     }
 
     /// Detaches `disk`. After this returns, no new row can point to the disk, even if its writer
@@ -82,6 +100,7 @@ impl SharedIndex {
         match usage {
             Some(usage) => usage.delete_extent(key, batch),
             None => {
+                stored_totals::invalidate(disk, batch);
                 batch.delete(Family::Chunks, chunks_key(key, disk));
                 batch.delete(Family::Fresh, extent_key(key));
             }

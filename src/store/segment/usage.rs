@@ -1,10 +1,5 @@
-//! Space accounting for segments. It tracks the bytes in use in each segment, and the extents that
-//! are being deleted.
-//!
-//! Bytes are *live* if a row of `Family::Chunks` points to them, and *open* if they belong to an
-//! extent that is being written. All other bytes are dead: deleted, replaced or abandoned chunks
-//! and their seals. The size of live seals is estimated. These totals only select segments for
-//! compaction. Whether a segment can be removed is always decided from the index rows.
+//! The usage tracker of a disk. Every change to an index row passes through it, so that it can keep
+//! the segment totals exact and keep compaction away from extents that are being deleted.
 //!
 //! # Invariants
 //! 1. After [`UsageTracker::delete_extent`], compaction does not replace the extent's row until the
@@ -12,30 +7,30 @@
 //! 2. A row is moved only if it is still the row whose chunks were copied. A row without an extent
 //!    record is deleted only while the record is still missing. In both cases, the check and the
 //!    write happen under one lock. That lock is also taken to delete or seal an extent.
+//! 3. A row changes only while its extent is pinned. The totals include the runs in the extent's
+//!    entry in `pinned` if it has one, and otherwise the runs of its row.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use super::index::{
-    ChunkLocation, IndexRow, Runs, chunks_key, extent_key, parse_chunks_key, sealed_runs,
+    ChunkLocation, Runs, chunks_key, decode_position, decode_runs, encode_position, extent_key,
+    position_key, sealed_runs,
 };
-use super::record::HEADER_LENGTH;
+use super::record::RecordAddress;
+use super::stored_totals::{PendingWrite, StoredTotals};
+use super::totals::{SegmentUsage, Totals};
 use super::{FragmentKey, SegmentNumber, SegmentStats};
 use crate::error::StoreError;
-use crate::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
+use crate::meta::{Batch, Durability, Family, MetaStore};
 use quorate_base::env::log;
 use quorate_base::types::DiskId;
 
-/// Estimated size of a seal in bytes; a seal with a long object key is about 1 KiB. Seals must
-/// count as live bytes, because compaction writes a new seal for each moved extent. Otherwise a
-/// segment of tiny extents would be compacted forever.
-const SEAL_BYTES: u64 = 1024;
-
-/// Number of unpinned extents that are recounted on each deletion.
-const RECOUNTS_PER_DELETE: usize = 2;
+/// Number of unpinned extents that are settled on each deletion.
+const SETTLED_PER_DELETE: usize = 2;
 
 /// An index row that compaction wants to replace.
 pub(super) struct Move {
@@ -51,42 +46,27 @@ pub(super) struct Move {
 pub(super) struct UsageTracker {
     disk: DiskId,
     meta: Arc<dyn MetaStore>,
-    state: Mutex<UsageState>,
+    /// Held while totals are written, so that they are stored in order. It is taken before `state`.
+    writing: Mutex<()>,
+    pub(super) state: Mutex<UsageState>,
 }
 
-#[derive(Default)]
-struct UsageState {
-    segments: BTreeMap<SegmentNumber, SegmentUsage>,
+pub(super) struct UsageState {
+    pub(super) totals: Totals,
+    stored: StoredTotals,
     /// The accounting state of extents whose row is being changed or was recently changed.
-    pinned: BTreeMap<FragmentKey, PinnedExtent>,
-    /// Extents in `pinned` whose pin count has dropped to zero, and that are waiting to be
-    /// recounted.
+    pub(super) pinned: BTreeMap<FragmentKey, PinnedExtent>,
+    /// Extents in `pinned` whose pin count has dropped to zero, and that are waiting to be settled.
     released: VecDeque<FragmentKey>,
     open_extents: u64,
 }
 
-/// The space usage of one segment, in bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct SegmentUsage {
-    pub(super) length: u64,
-    pub(super) live: u64,
-    pub(super) open: u64,
-    /// Number of extents whose seal is in or near this segment.
-    sealed: u64,
-}
-
-impl SegmentUsage {
-    pub(super) fn dead(&self) -> u64 {
-        let seals = self.sealed.saturating_mul(SEAL_BYTES);
-        let needed = self.live.saturating_add(self.open).saturating_add(seals);
-        self.length.saturating_sub(HEADER_LENGTH.saturating_add(needed))
-    }
-}
-
-struct PinnedExtent {
+pub(super) struct PinnedExtent {
     pin_count: usize,
     /// The runs whose bytes are counted as live.
-    counted: Runs,
+    pub(super) counted: Runs,
+    /// The number of the extent's journal entry, if a batch may carry one.
+    entry: Option<u64>,
 }
 
 /// A guard that pins an extent until it is dropped.
@@ -102,42 +82,33 @@ impl Drop for ExtentPin {
 }
 
 impl UsageState {
-    fn count(&mut self, runs: &Runs) {
-        for (number, bytes) in runs.bytes_by_segment() {
-            if let Some(segment) = self.segments.get_mut(&number) {
-                segment.live = segment.live.saturating_add(bytes);
-            }
-        }
-        if let Some(segment) = self.last_segment_of(runs) {
-            segment.sealed = segment.sealed.saturating_add(1);
-        }
+    /// Adds the journal entry of a pinned extent to `batch`.
+    fn journal(&mut self, key: FragmentKey, batch: &mut Batch) {
+        let Some(pinned) = self.pinned.get_mut(&key) else { return };
+        let number = *pinned.entry.get_or_insert_with(|| self.stored.open_entry());
+        self.stored.put_entry(number, key, &pinned.counted, batch);
     }
 
-    fn last_segment_of(&mut self, runs: &Runs) -> Option<&mut SegmentUsage> {
-        self.segments.get_mut(&runs.last_segment()?)
+    /// Counts the runs that `batch` gives to a pinned extent. If the batch fails, settling the
+    /// extent restores the count.
+    fn count(&mut self, key: FragmentKey, runs: &Runs, batch: &mut Batch) {
+        let Some(pinned) = self.pinned.get_mut(&key) else { return };
+        if pinned.entry.is_some() {
+            // A pending deletion states which runs the totals include, so those must not change.
+            self.journal(key, batch);
+            return;
+        }
+        self.totals.replace(key, &pinned.counted, runs);
+        pinned.counted.clone_from(runs);
     }
 
-    fn uncount(&mut self, runs: &Runs) {
-        for (number, bytes) in runs.bytes_by_segment() {
-            if let Some(segment) = self.segments.get_mut(&number) {
-                segment.live = segment.live.saturating_sub(bytes);
-            }
-        }
-        if let Some(segment) = self.last_segment_of(runs) {
-            segment.sealed = segment.sealed.saturating_sub(1);
-        }
+    fn begin_write(&mut self, position: Option<RecordAddress>, batch: &mut Batch) -> PendingWrite {
+        self.stored.begin_write(&mut self.totals, position, batch)
     }
 
-    /// Counts `after` as the extent's live bytes and subtracts its previous runs. The previous runs
-    /// come from the extent's entry in `pinned` if it has one, and otherwise from `before`.
-    fn recount(&mut self, key: FragmentKey, before: &Runs, after: Runs) {
-        self.count(&after);
-        match self.pinned.get_mut(&key) {
-            None => self.uncount(before),
-            Some(pinned) => {
-                let before = std::mem::replace(&mut pinned.counted, after);
-                self.uncount(&before);
-            }
+    fn end_write(&mut self, write: PendingWrite, written: &Result<(), StoreError>) {
+        if written.is_err() {
+            self.stored.abort_write(&mut self.totals, write);
         }
     }
 
@@ -155,40 +126,52 @@ impl UsageState {
 }
 
 impl UsageTracker {
-    /// Computes the usage of each segment from the index rows. `segments` gives the file lengths.
-    /// Blocks the calling thread.
-    pub(super) fn open(
-        disk: DiskId,
-        meta: Arc<dyn MetaStore>,
-        segments: &BTreeMap<SegmentNumber, u64>,
-    ) -> Result<Self, StoreError> {
-        let mut state = UsageState::default();
-        for (number, length) in segments {
-            let segment = SegmentUsage { length: *length, ..SegmentUsage::default() };
-            state.segments.insert(*number, segment);
-        }
-        let counted = meta.scan(Family::Chunks, &KeyRange::prefix([]), &mut |key, row| {
-            // An undecodable row is not counted. Reads of its extent report the corruption.
-            if parse_chunks_key(key, disk).is_some()
-                && let Some(runs) = sealed_runs(row)
-            {
-                state.count(&runs);
-            }
-            Visit::Next
-        });
-        match counted {
-            // Corruption here must not prevent startup. Compaction checks every row itself before
-            // it removes a segment.
+    /// Loads the log position and the totals of `disk`, which need not be online. Blocks the calling
+    /// thread.
+    pub(super) fn load(disk: DiskId, meta: Arc<dyn MetaStore>) -> Result<Arc<Self>, StoreError> {
+        let mut stored = StoredTotals::new(disk, read_position(&*meta, disk)?);
+        let (totals, journal) = match stored.load(&*meta) {
             Err(error @ StoreError::Damaged { .. }) => {
-                log::error!(%error, "failed to count the live bytes of the segments");
+                log::error!(%error, %disk, "failed to read the segment totals");
+                (Totals::default(), BTreeMap::new())
             }
             other => other?,
-        }
-        Ok(Self { disk, meta, state: Mutex::new(state) })
+        };
+        let released = journal.keys().copied().collect();
+        let unpinned = |(key, counted)| (key, PinnedExtent { pin_count: 0, counted, entry: None });
+        let pinned = journal.into_iter().map(unpinned).collect();
+        let state = Mutex::new(UsageState { totals, stored, pinned, released, open_extents: 0 });
+        let tracker = Self { disk, meta, writing: Mutex::default(), state };
+        tracker.settle(usize::MAX);
+        Ok(Arc::new(tracker))
     }
 
     pub(super) fn disk(&self) -> DiskId {
         self.disk
+    }
+
+    /// Returns the stored log position, up to which all rows have been derived.
+    pub(super) fn position(&self) -> Option<RecordAddress> {
+        self.state.lock().stored.position
+    }
+
+    /// Locks the totals, after bringing them up to date with the deletions that have ended.
+    pub(super) fn totals(&self) -> MappedMutexGuard<'_, Totals> {
+        self.settle(usize::MAX);
+        MutexGuard::map(self.state.lock(), |state| &mut state.totals)
+    }
+
+    /// Returns the usage of a segment, or `None` if it does not exist.
+    pub(super) fn segment(&self, number: SegmentNumber) -> Option<SegmentUsage> {
+        self.state.lock().totals.segments.get(&number).copied()
+    }
+
+    /// Changes the usage of a segment, unless the segment has been removed.
+    pub(super) fn update(&self, number: SegmentNumber, change: impl FnOnce(&mut SegmentUsage)) {
+        let totals = &mut self.state.lock().totals;
+        if totals.segments.contains_key(&number) {
+            change(totals.edit(number));
+        }
     }
 
     /// Returns whether `row` is still the extent's index row and the extent is not pinned.
@@ -196,22 +179,14 @@ impl UsageTracker {
         self.check_row(&self.state.lock(), key, row)
     }
 
-    /// Records a new segment.
-    pub(super) fn add_segment(&self, number: SegmentNumber) {
-        let segment = SegmentUsage { length: HEADER_LENGTH, ..SegmentUsage::default() };
-        self.state.lock().segments.insert(number, segment);
-    }
-
-    /// Records that `bytes` were appended to a segment.
-    pub(super) fn record_append(&self, number: SegmentNumber, bytes: u64) {
-        if let Some(segment) = self.state.lock().segments.get_mut(&number) {
-            segment.length = segment.length.saturating_add(bytes);
-        }
+    /// Records the length of a segment that was created, extended or recovered.
+    pub(super) fn set_length(&self, number: SegmentNumber, length: u64) {
+        self.state.lock().totals.edit(number).length = length;
     }
 
     /// Counts a chunk of an unsealed extent as open bytes.
     pub(super) fn add_open_chunk(&self, chunk: ChunkLocation) {
-        if let Some(segment) = self.state.lock().segments.get_mut(&chunk.address.segment) {
+        if let Some(segment) = self.state.lock().totals.segments.get_mut(&chunk.address.segment) {
             segment.open = segment.open.saturating_add(chunk.bytes());
         }
     }
@@ -220,9 +195,17 @@ impl UsageTracker {
     pub(super) fn remove_open_chunks(&self, chunks: impl IntoIterator<Item = ChunkLocation>) {
         let mut state = self.state.lock();
         for chunk in chunks {
-            if let Some(segment) = state.segments.get_mut(&chunk.address.segment) {
+            if let Some(segment) = state.totals.segments.get_mut(&chunk.address.segment) {
                 segment.open = segment.open.saturating_sub(chunk.bytes());
             }
+        }
+    }
+
+    /// Counts open chunks that will never be sealed as dead bytes.
+    pub(super) fn abandon_chunks(&self, chunks: impl IntoIterator<Item = ChunkLocation>) {
+        for chunk in chunks {
+            self.remove_open_chunks([chunk]);
+            self.update(chunk.address.segment, SegmentUsage::note_dead_chunk);
         }
     }
 
@@ -233,11 +216,19 @@ impl UsageTracker {
     /// Adds the deletion of an extent to `batch`, and pins the extent against compaction until the
     /// batch is written or dropped.
     pub(super) fn delete_extent(self: &Arc<Self>, key: FragmentKey, batch: &mut Batch) {
-        self.recount_released(RECOUNTS_PER_DELETE);
-        self.pin(key);
-        batch.attach_guard(Arc::new(ExtentPin { usage: Arc::clone(self), key }));
+        self.announce_change(key, batch);
         batch.delete(Family::Chunks, chunks_key(key, self.disk));
         batch.delete(Family::Fresh, extent_key(key));
+    }
+
+    /// Prepares `batch` for a change to an extent's index row. The totals follow once the batch has
+    /// been written and dropped, or at the next start.
+    pub(super) fn announce_change(self: &Arc<Self>, key: FragmentKey, batch: &mut Batch) {
+        self.settle(SETTLED_PER_DELETE);
+        let mut state = self.state.lock();
+        self.pin(&mut state, key);
+        state.journal(key, batch);
+        batch.attach_guard(Arc::new(ExtentPin { usage: Arc::clone(self), key }));
     }
 
     /// Deletes the index row of an extent that has no extent record. Returns false if it has a
@@ -249,37 +240,48 @@ impl UsageTracker {
         if state.is_pinned(key) || self.meta.get(Family::Extents, &extent_key(key))?.is_some() {
             return Ok(false);
         }
-        let before = self.runs(key)?;
         let mut rows = Batch::new();
+        self.pin(&mut state, key);
+        state.journal(key, &mut rows);
         rows.delete(Family::Chunks, chunks_key(key, self.disk));
         rows.delete(Family::Fresh, extent_key(key));
         // If a crash restores the row, a later pass finds it again.
-        self.meta.write(&[rows], Durability::Derived)?;
-        state.recount(key, &before, Runs::default());
-        Ok(true)
+        let written = self.meta.write(&[rows], Durability::Derived);
+        state.release(key);
+        written.map(|()| true)
     }
 
     /// Pins an extent, so that compaction cannot move its row until it is released. The extent's
     /// byte count stays exact even if other writers change the row in the meantime.
-    fn pin(&self, key: FragmentKey) {
-        let mut state = self.state.lock();
-        if let Some(pinned) = state.pinned.get_mut(&key) {
-            pinned.pin_count += 1;
-            return;
-        }
-        let counted = self.runs(key).unwrap_or_default();
-        state.pinned.insert(key, PinnedExtent { pin_count: 1, counted });
+    fn pin(&self, state: &mut UsageState, key: FragmentKey) {
+        let pinned = state.pinned.entry(key).or_insert_with(|| PinnedExtent {
+            pin_count: 0,
+            counted: self.runs(key).unwrap_or_default(),
+            entry: None,
+        });
+        pinned.pin_count += 1;
     }
 
-    /// Returns the runs in the extent's current index row.
-    fn runs(&self, key: FragmentKey) -> Result<Runs, StoreError> {
-        let row = self.meta.get(Family::Chunks, &chunks_key(key, self.disk))?;
-        Ok(row.and_then(|row| sealed_runs(&row)).unwrap_or_default())
+    /// Returns the extent's current index row.
+    pub(super) fn row(&self, key: FragmentKey) -> Result<Option<Bytes>, StoreError> {
+        self.meta.get(Family::Chunks, &chunks_key(key, self.disk))
     }
 
-    /// Recounts up to `max` extents that are no longer pinned. Their rows now show whether the
-    /// deletion was committed.
-    pub(super) fn recount_released(&self, max: usize) {
+    /// Returns the runs in the extent's current index row, or an error if the row is undecodable.
+    pub(super) fn runs(&self, key: FragmentKey) -> Result<Runs, StoreError> {
+        self.row(key)?.map_or_else(|| Ok(Runs::default()), |row| decode_runs(key, &row))
+    }
+
+    /// Returns the runs that the totals should include for an extent.
+    pub(super) fn counted_runs(&self, key: FragmentKey) -> Result<Runs, StoreError> {
+        // The row is read first and without the lock, because writers must not wait for the disk.
+        let runs = self.runs(key)?;
+        Ok(self.state.lock().pinned.get(&key).map_or(runs, |pinned| pinned.counted.clone()))
+    }
+
+    /// Counts the current rows of up to `max` extents that are no longer pinned. Their rows now show
+    /// whether the change was committed.
+    fn settle(&self, max: usize) {
         for _ in 0..max {
             let mut state = self.state.lock();
             let Some(key) = state.released.pop_front() else { return };
@@ -289,32 +291,55 @@ impl UsageTracker {
             let Some(pinned) = state.pinned.remove(&key) else { continue };
             // If the row is unreadable, its bytes remain counted as live.
             if let Ok(now) = self.runs(key) {
-                state.uncount(&pinned.counted);
-                state.count(&now);
+                state.totals.replace(key, &pinned.counted, &now);
+            }
+            if let Some(number) = pinned.entry {
+                state.stored.close_entry(number);
             }
         }
     }
 
-    /// Calls `write` to write the rows of sealed extents, and counts the extents as live if it
-    /// succeeds.
-    pub(super) fn derive(
+    /// Adds the log position and the totals to `rows`, which hold the rows of `seals`, and calls
+    /// `write` to write them.
+    pub(super) fn advance(
         &self,
-        seals: &[(FragmentKey, Runs)],
-        write: impl FnOnce() -> Result<(), StoreError>,
+        position: RecordAddress,
+        seals: &[(FragmentKey, &Runs)],
+        mut rows: Batch,
+        write: impl FnOnce(Batch) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        for (key, _) in seals {
-            self.pin(*key);
-        }
-        let written = write();
-        let mut state = self.state.lock();
+        let _writing = self.writing.lock();
         for (key, runs) in seals {
-            if written.is_ok() {
-                state.recount(*key, &Runs::default(), runs.clone());
-            }
+            let mut state = self.state.lock();
+            self.pin(&mut state, *key);
+            state.count(*key, runs, &mut rows);
+        }
+        rows.put(Family::Local, position_key(self.disk), encode_position(position));
+        let pending = self.state.lock().begin_write(Some(position), &mut rows);
+        let written = write(rows);
+        let mut state = self.state.lock();
+        state.end_write(pending, &written);
+        for (key, _) in seals {
             state.release(*key);
         }
         drop(state);
-        self.recount_released(seals.len());
+        self.settle(seals.len());
+        written
+    }
+
+    /// Stores the totals if they have changed, which empties the journal. Blocks the calling thread.
+    pub(super) fn save(&self) -> Result<(), StoreError> {
+        self.totals().absorb_recount();
+        let _writing = self.writing.lock();
+        let (mut state, mut rows) = (self.state.lock(), Batch::new());
+        if !state.stored.is_behind(&state.totals) {
+            return Ok(());
+        }
+        let position = state.stored.position;
+        let pending = state.begin_write(position, &mut rows);
+        drop(state);
+        let written = self.meta.write(&[rows], Durability::Derived);
+        self.state.lock().end_write(pending, &written);
         written
     }
 
@@ -324,132 +349,60 @@ impl UsageTracker {
         key: FragmentKey,
         row: &[u8],
     ) -> Result<bool, StoreError> {
-        if state.is_pinned(key) {
-            return Ok(false);
-        }
-        let now = self.meta.get(Family::Chunks, &chunks_key(key, self.disk))?;
-        Ok(now.as_deref() == Some(row))
+        Ok(!state.is_pinned(key) && self.row(key)?.as_deref() == Some(row))
     }
 
-    /// Replaces the rows that can still be moved, in one write with the caller's `rows`. Returns
-    /// the number of moved rows.
-    pub(super) fn relocate(&self, moves: &[Move], mut rows: Batch) -> Result<u64, StoreError> {
+    /// Replaces the rows that can still be moved, in one write with the log position. Returns the
+    /// number of moved rows.
+    pub(super) fn relocate(
+        &self,
+        moves: &[Move],
+        position: RecordAddress,
+    ) -> Result<u64, StoreError> {
+        let _writing = self.writing.lock();
         // The lock is held until the rows are written. A deletion that started earlier has pinned
         // its extent, so that row is not moved. A deletion that starts later deletes the new row.
         let mut state = self.state.lock();
-        let mut moved = Vec::new();
+        let (mut moved, mut rows) = (Vec::new(), Batch::new());
         for relocation in moves {
             if self.check_row(&state, relocation.key, &relocation.expected)? {
-                rows.put(
-                    Family::Chunks,
-                    chunks_key(relocation.key, self.disk),
-                    relocation.row.clone(),
-                );
                 moved.push(relocation);
             }
         }
-        self.meta.write(&[rows], Durability::Derived)?;
-        for relocation in &moved {
-            let before = sealed_runs(&relocation.expected).unwrap_or_default();
-            let after = sealed_runs(&relocation.row).unwrap_or_default();
-            state.recount(relocation.key, &before, after);
+        for Move { key, row, .. } in moved.iter().copied() {
+            self.pin(&mut state, *key);
+            state.count(*key, &sealed_runs(row).unwrap_or_default(), &mut rows);
+            rows.put(Family::Chunks, chunks_key(*key, self.disk), row.clone());
+            state.release(*key);
         }
-        Ok(super::saturating_u64(moved.len()))
+        rows.put(Family::Local, position_key(self.disk), encode_position(position));
+        let pending = state.begin_write(Some(position), &mut rows);
+        let written = self.meta.write(&[rows], Durability::Derived);
+        state.end_write(pending, &written);
+        drop(state);
+        self.settle(moved.len());
+        written.map(|()| super::saturating_u64(moved.len()))
     }
 
     /// Returns, in order, the segments that compaction may process. The last segment and segments
     /// with open bytes are excluded.
     pub(super) fn closed_segments(&self) -> Vec<(SegmentNumber, SegmentUsage)> {
-        self.recount_released(usize::MAX);
-        let state = self.state.lock();
-        let last = state.segments.keys().next_back().copied();
-        let segments = state.segments.iter().map(|(number, segment)| (*number, *segment));
-        segments.filter(|(number, segment)| Some(*number) != last && segment.open == 0).collect()
+        let totals = self.totals();
+        let last = totals.active().map(|(number, _)| number);
+        let segments = totals.segments.iter().map(|(number, segment)| (*number, *segment));
+        segments.filter(|(number, segment)| Some(*number) < last && segment.open == 0).collect()
     }
 
-    /// Returns the usage of a segment, or `None` if it does not exist.
-    pub(super) fn segment(&self, number: SegmentNumber) -> Option<SegmentUsage> {
-        self.state.lock().segments.get(&number).copied()
+    pub(super) fn stats(&self, segment_size: u64) -> SegmentStats {
+        let stats = self.totals().stats(segment_size);
+        SegmentStats { open_extents: self.state.lock().open_extents, ..stats }
     }
+}
 
-    /// Stops tracking a segment, so that only one caller removes its file.
-    pub(super) fn retire(&self, number: SegmentNumber) -> Option<SegmentUsage> {
-        self.state.lock().segments.remove(&number)
-    }
-
-    /// Resumes tracking a segment whose file could not be removed.
-    pub(super) fn restore(&self, number: SegmentNumber, segment: SegmentUsage) {
-        self.state.lock().segments.insert(number, segment);
-    }
-
-    /// Returns the members of `segments` that no index row points to. Blocks the calling thread.
-    ///
-    /// # Errors
-    /// Returns an error if a row cannot be read or decoded, because that row could point to any
-    /// segment.
-    pub(super) fn unreferenced(
-        &self,
-        mut segments: BTreeSet<SegmentNumber>,
-    ) -> Result<BTreeSet<SegmentNumber>, StoreError> {
-        self.each_row(&[], &mut |_, _, runs| {
-            for (number, _) in runs.bytes_by_segment() {
-                segments.remove(&number);
-            }
-            if segments.is_empty() { Visit::Stop } else { Visit::Next }
-        })?;
-        Ok(segments)
-    }
-
-    /// Visits the rows of sealed extents in `Family::Chunks` after the key `after`. Blocks the
-    /// calling thread.
-    ///
-    /// # Errors
-    /// Returns an error if a row cannot be read or decoded.
-    pub(super) fn each_row(
-        &self,
-        after: &[u8],
-        visit: &mut dyn FnMut(FragmentKey, &[u8], Runs) -> Visit,
-    ) -> Result<(), StoreError> {
-        let mut undecoded = None;
-        let range = KeyRange { start: after.to_vec(), end: None };
-        self.meta.scan(Family::Chunks, &range, &mut |row_key, row| {
-            let Some(key) = parse_chunks_key(row_key, self.disk).filter(|_| row_key != after)
-            else {
-                return Visit::Next;
-            };
-            match IndexRow::decode(row) {
-                Some((IndexRow::Sealed(runs), [])) => visit(key, row, runs),
-                Some((IndexRow::Suspect, [])) => Visit::Next,
-                _ => {
-                    undecoded = Some(key);
-                    Visit::Stop
-                }
-            }
-        })?;
-        undecoded.map_or(Ok(()), |key| {
-            Err(StoreError::Damaged {
-                path: Family::Chunks.name().into(),
-                reason: format!(
-                    "cannot decode the index row of extent {}; rewrite or delete the extent",
-                    key.extent
-                ),
-            })
-        })
-    }
-
-    pub(super) fn stats(&self) -> SegmentStats {
-        self.recount_released(usize::MAX);
-        let state = self.state.lock();
-        let mut stats = SegmentStats {
-            segments: super::saturating_u64(state.segments.len()),
-            open_extents: state.open_extents,
-            ..SegmentStats::default()
-        };
-        for segment in state.segments.values() {
-            stats.bytes = stats.bytes.saturating_add(segment.length);
-            stats.live_bytes = stats.live_bytes.saturating_add(segment.live);
-            stats.dead_bytes = stats.dead_bytes.saturating_add(segment.dead());
-        }
-        stats
-    }
+fn read_position(meta: &dyn MetaStore, disk: DiskId) -> Result<Option<RecordAddress>, StoreError> {
+    let Some(row) = meta.get(Family::Local, &position_key(disk))? else { return Ok(None) };
+    decode_position(&row).map(Some).ok_or_else(|| StoreError::Damaged {
+        path: Family::Local.name().into(),
+        reason: format!("cannot decode the segment log position of disk {disk}"),
+    })
 }

@@ -18,9 +18,7 @@ use quorate_base::env::{log, probe};
 use super::cache_eviction::{range_to_evict, remaining_range_to_evict};
 use super::files::SegmentFiles;
 use super::headroom::{Headroom, WriteSource};
-use super::index::{
-    ChunkLocation, IndexRow, Runs, chunks_key, encode_position, extent_key, position_key,
-};
+use super::index::{ChunkLocation, IndexRow, Runs, chunks_key, extent_key};
 use super::record::{
     HEADER_BYTES, HEADER_LENGTH, RecordAddress, RecordHeader, RecordKind, encode_file_header,
 };
@@ -52,8 +50,6 @@ pub(super) struct Writer {
     files: Arc<SegmentFiles>,
     active: Option<ActiveSegment>,
     next: SegmentNumber,
-    /// The stored log position, up to which all rows have been derived.
-    position: Option<RecordAddress>,
     open: BTreeMap<FragmentKey, OpenExtent>,
     stopped: Option<StoreError>,
     usage: Arc<UsageTracker>,
@@ -108,7 +104,6 @@ impl Writer {
             files,
             active,
             next: recovered.next,
-            position: recovered.position,
             open: BTreeMap::new(),
             stopped: None,
             usage,
@@ -137,6 +132,10 @@ impl Writer {
                 Work::Move { moves, reply } => {
                     self.finish(&mut group);
                     drop(reply.send(self.relocate(&mut group, moves)));
+                }
+                Work::Roll { reply } => {
+                    self.finish(&mut group);
+                    drop(reply.send(self.roll(&mut group)));
                 }
                 Work::Checkpoint { segments, reply } => {
                     self.finish(&mut group);
@@ -170,7 +169,7 @@ impl Writer {
 
     fn abandon(&mut self, key: FragmentKey) {
         let extent = self.open.remove(&key).unwrap_or_default();
-        self.usage.remove_open_chunks(extent.chunks.into_values());
+        self.usage.abandon_chunks(extent.chunks.into_values());
     }
 
     /// Writes and commits the buffered records.
@@ -236,7 +235,7 @@ impl Writer {
         match sealed {
             Ok((runs, row)) => group.seals.push(PendingSeal { key, runs, row, record, reply }),
             Err(error) => {
-                self.usage.remove_open_chunks(extent.chunks.into_values());
+                self.usage.abandon_chunks(extent.chunks.into_values());
                 // The send fails only if the caller was cancelled.
                 drop(reply.send(Err(error)));
             }
@@ -307,12 +306,8 @@ impl Writer {
             return Ok(0);
         }
         let end = self.sync_active()?;
-        let mut rows = Batch::new();
-        rows.put(Family::Local, position_key(self.options.disk), encode_position(end));
         probe::crash_point("compaction copies synced but index rows not yet moved");
-        let moved = self.usage.relocate(&sealed, rows)?;
-        self.position = Some(end);
-        Ok(moved)
+        self.usage.relocate(&sealed, end)
     }
 
     /// Implements [`Work::Checkpoint`].
@@ -325,14 +320,12 @@ impl Writer {
             // Recovery never replays a seal before this position, regardless of the segments that
             // the seal points to.
             let end = self.sync_active()?;
-            let mut rows = Batch::new();
-            rows.put(Family::Local, position_key(self.options.disk), encode_position(end));
-            self.meta.write(&[rows], Durability::Synced)?;
-            self.position = Some(end);
+            let write = |rows| self.meta.write(&[rows], Durability::Synced);
+            self.usage.advance(end, &[], Batch::new(), write)?;
         } else {
             self.meta.sync()?;
         }
-        let position = self.position;
+        let position = self.usage.position();
         segments.retain(|number| position.is_some_and(|position| *number < position.segment));
         for extent in self.open.values() {
             for chunk in extent.chunks.values() {
@@ -396,7 +389,7 @@ impl Writer {
         let previous = self.active.as_ref().map(|active| active.number);
         self.active = Some(ActiveSegment { number, file, end: HEADER_LENGTH, previous });
         self.next = number.next();
-        self.usage.add_segment(number);
+        self.usage.set_length(number, HEADER_LENGTH);
         Ok(())
     }
 
@@ -437,7 +430,7 @@ impl Writer {
             }
             active.end += length;
             self.headroom.record_written(length);
-            self.usage.record_append(active.number, length);
+            self.usage.set_length(active.number, active.end);
             group.seals_written = group.seals.len();
             BYTES_APPENDED.inc_by(length - HEADER_LENGTH * saturating_u64(records.len()));
             reply_to_copies(copies, &Ok(()));
@@ -489,14 +482,12 @@ impl Writer {
             rows.put(Family::Extents, extent_key(seal.key), seal.record.clone());
             rows.put(Family::Fresh, extent_key(seal.key), Bytes::new());
         }
-        rows.put(Family::Local, position_key(disk), encode_position(end));
-        let sealed: Vec<_> = seals.iter().map(|seal| (seal.key, seal.runs.clone())).collect();
+        let sealed: Vec<_> = seals.iter().map(|seal| (seal.key, &seal.runs)).collect();
         let keys = || seals.iter().map(|seal| seal.key);
-        self.usage.derive(&sealed, || match &self.log_group.shared_index {
+        self.usage.advance(end, &sealed, rows, |rows| match &self.log_group.shared_index {
             None => self.meta.write(&[rows], Durability::Derived),
             Some(shared_index) => shared_index.take_over(disk, keys(), rows),
         })?;
-        self.position = Some(end);
         SEALS.inc_by(saturating_u64(seals.len()));
         self.log_group.unregistered.add(keys());
         Ok(())

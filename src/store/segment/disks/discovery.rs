@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::DisksDependencies;
@@ -16,7 +17,7 @@ use crate::disk::{Create, Disk};
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family};
 use crate::segment::SegmentNumber;
-use quorate_base::env::log;
+use quorate_base::env::{blocking, log};
 use quorate_base::types::DiskId;
 
 pub(super) const LABEL_FILE: &str = "disk.json";
@@ -63,19 +64,37 @@ pub(super) struct Discovery {
     pub(super) unused: BTreeMap<String, String>,
 }
 
-/// Examines every configured directory, initializes new disks and updates the roster. Blocks the
-/// calling thread.
-pub(super) fn discover(
+/// Examines every configured directory, initializes new disks and updates the roster.
+pub(super) async fn discover(
+    dependencies: &Arc<DisksDependencies>,
+    roster: Roster,
+) -> Result<Discovery, StoreError> {
+    // Listing a full hard disk takes seconds, so all disks are listed at the same time.
+    let examinations = dependencies.folders.others().map(|name| {
+        let (shared, name, roster) = (Arc::clone(dependencies), name.clone(), roster.clone());
+        blocking(&dependencies.tasks, move || examine(&shared, &name, &roster))
+    });
+    let examinations: Vec<_> = examinations.collect();
+    let contents: Option<Vec<_>> = join_all(examinations).await.into_iter().collect();
+    let (shared, contents) = (Arc::clone(dependencies), contents.ok_or(StoreError::Stopping)?);
+    let discovered =
+        blocking(&dependencies.tasks, move || update_roster(&shared, roster, contents));
+    discovered.await.unwrap_or(Err(StoreError::Stopping))
+}
+
+/// Matches the roster with the `contents` of the configured directories. Blocks the calling thread.
+fn update_roster(
     dependencies: &DisksDependencies,
     mut roster: Roster,
+    contents: Vec<DirectoryContents>,
 ) -> Result<Discovery, StoreError> {
     let mut changes = Batch::new();
     // If the roster is empty after this start, no later step would clear this flag.
     changes.delete(Family::Local, UNFLAGGED_KEY);
     let home = home(dependencies, roster.remove(&dependencies.home_id), &mut changes)?;
     let (mut disks, mut others) = (vec![home], BTreeMap::new());
-    for name in dependencies.folders.others() {
-        match examine(dependencies, name, &roster) {
+    for (name, contents) in dependencies.folders.others().zip(contents) {
+        match contents {
             DirectoryContents::Known(id, directory) => {
                 if let Some(duplicate) = disks.iter().find(|disk| disk.id == id) {
                     return Err(duplicate_disk_error(&duplicate.entry.directory, name));

@@ -36,6 +36,7 @@ mod write;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore};
@@ -49,6 +50,7 @@ use super::files::SegmentFiles;
 use super::headroom::{Headroom, Reserve, WriteSource};
 use super::log::SegmentLog;
 use super::shared_index::{LogGroup, SharedIndex};
+use super::usage::UsageTracker;
 use super::{FragmentKey, SegmentOptions, SegmentStats};
 use crate::disk::{Disk, DiskSpace, Mounts};
 use crate::error::StoreError;
@@ -126,6 +128,8 @@ struct Inner {
     limit: CapacityLimit,
     /// Whether any node in the cluster is full.
     is_reclaim_urgent: AtomicBool,
+    /// The age at which dead chunks are overwritten with zeros.
+    zero_after: Mutex<Option<Duration>>,
     /// A lock that serializes roster changes.
     roster_lock: tokio::sync::Mutex<()>,
     /// Notified when a write fails, so that the disks are probed immediately.
@@ -153,11 +157,9 @@ impl Disks {
         if roster.is_empty() && dependencies.folders.others().next().is_none() {
             return Self::open_single(dependencies).await;
         }
-        let shared = Arc::clone(&dependencies);
-        let discovered =
-            blocking(&dependencies.tasks, move || discovery::discover(&shared, roster));
-        let Discovery { disks, unused } = discovered.await.unwrap_or(Err(StoreError::Stopping))?;
+        let Discovery { disks, unused } = discovery::discover(&dependencies, roster).await?;
         let shared_index = Arc::new(SharedIndex::new(Arc::clone(&dependencies.meta)));
+        dependencies.attach_all(&disks, &shared_index).await;
         let logs = dependencies.folders.others().count() + 1;
         let log_group =
             LogGroup { shared_index: Some(Arc::clone(&shared_index)), logs, ..LogGroup::single() };
@@ -219,6 +221,7 @@ impl Disks {
             metadata_headroom,
             limit: CapacityLimit::default(),
             is_reclaim_urgent: AtomicBool::new(false),
+            zero_after: Mutex::default(),
             roster_lock: tokio::sync::Mutex::default(),
             troubled: Arc::default(),
         };
@@ -264,7 +267,39 @@ impl Disks {
     /// # Errors
     /// Returns an error if the metadata store cannot be synced.
     pub async fn checkpoint(&self) -> Result<(), StoreError> {
-        self.blocking(|disks| disks.meta().sync()).await
+        self.blocking(|disks| {
+            let saved = disks.trackers().iter().try_for_each(|usage| usage.save());
+            saved.and(disks.meta().sync())
+        })
+        .await
+    }
+
+    /// Returns the number of extents with chunks on `disk` according to its totals, or `None` while
+    /// they are unknown. The disk may be offline.
+    #[must_use]
+    pub fn extents_on(&self, disk: DiskId) -> Option<u64> {
+        let usage = self.trackers().into_iter().find(|usage| usage.disk() == disk)?;
+        let totals = usage.totals();
+        let sealed = totals.segments.values().map(|segment| segment.sealed);
+        totals.are_complete().then(|| sealed.fold(0, u64::saturating_add))
+    }
+
+    fn trackers(&self) -> Vec<Arc<UsageTracker>> {
+        match &self.inner.topology {
+            DiskTopology::Single(log) => vec![Arc::clone(&log.inner.usage)],
+            DiskTopology::Multiple(shared_index) => shared_index.trackers(),
+        }
+    }
+
+    /// Sets the age at which compaction overwrites dead chunks with zeros. Zero disables that.
+    pub fn set_zero_after(&self, age: Duration) {
+        *self.inner.zero_after.lock() = Some(age).filter(|age| !age.is_zero());
+    }
+
+    /// Returns the age that [`Disks::set_zero_after`] has set, if any.
+    #[must_use]
+    pub fn zero_after(&self) -> Option<Duration> {
+        *self.inner.zero_after.lock()
     }
 
     /// Returns the combined size statistics of all online disks.
@@ -351,6 +386,16 @@ impl Disks {
 }
 
 impl DisksDependencies {
+    /// Loads the totals of all disks, because the recovery of one disk may take extents from another.
+    /// An error recurs, and is reported, when the disk's log is opened.
+    async fn attach_all(&self, disks: &[DiscoveredDisk], shared_index: &Arc<SharedIndex>) {
+        let in_use = disks.iter().filter(|disk| disk.entry.role != Role::Retired);
+        let ids: Vec<DiskId> = in_use.map(|disk| disk.id).collect();
+        let shared_index = Arc::clone(shared_index);
+        let attach = move || ids.into_iter().for_each(|id| drop(shared_index.attach(id)));
+        blocking(&self.tasks, attach).await;
+    }
+
     /// Opens the log of a discovered disk. A failure is fatal only for the data directory.
     async fn open_slot(
         &self,

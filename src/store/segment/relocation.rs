@@ -1,0 +1,195 @@
+//! The copying phase of compaction. It verifies the live chunks of the victims, appends them to the
+//! log and moves their index rows.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::compaction::{CompactionReport, CompactionRound};
+use super::index::{ChunkLocation, IndexRow, Runs};
+use super::log::Inner;
+use super::reader::CheckedChunk;
+use super::record::HEADER_BYTES;
+use super::request::Work;
+use super::usage::Move;
+use super::{FragmentKey, SegmentNumber, saturating_u64};
+use crate::error::StoreError;
+use crate::metrics::BYTES_COMPACTED;
+
+/// Maximum number of moved extents that share one sync.
+const MOVES_PER_SYNC: usize = 256;
+const BYTES_PER_SYNC: u64 = 8 << 20;
+
+/// An extent with chunks in the victims.
+pub(super) struct Candidate {
+    pub(super) key: FragmentKey,
+    pub(super) row: Bytes,
+    pub(super) runs: Arc<Runs>,
+}
+
+impl Inner {
+    /// Moves every movable extent in `extents` out of the victims.
+    pub(super) async fn move_all(
+        &self,
+        round: &mut CompactionRound,
+        extents: Vec<Candidate>,
+        report: &mut CompactionReport,
+    ) -> Result<(), StoreError> {
+        let (mut moves, mut bytes) = (Vec::new(), 0);
+        for extent in extents {
+            match self.copy_out(round, extent, report).await {
+                Ok(Some((copied, relocation))) => {
+                    report.copied_bytes += copied;
+                    bytes += copied;
+                    moves.push(relocation);
+                }
+                Ok(None) => {}
+                Err(error) => {
+                    // Commit the copies made so far, so that they are not wasted.
+                    report.moved_extents += self.move_rows(moves).await.unwrap_or_default();
+                    return Err(error);
+                }
+            }
+            if moves.len() >= MOVES_PER_SYNC || bytes >= BYTES_PER_SYNC {
+                report.moved_extents += self.move_rows(std::mem::take(&mut moves)).await?;
+                bytes = 0;
+            }
+        }
+        report.moved_extents += self.move_rows(moves).await?;
+        Ok(())
+    }
+
+    /// Copies an extent's chunks out of the victims. Returns `None` if the extent cannot be moved
+    /// now.
+    ///
+    /// If a chunk in a victim fails verification, all of the extent's chunks in that victim stay in
+    /// place. The victim is then retained until the extent is rewritten or deleted, or until a
+    /// retry can read the chunk.
+    async fn copy_out(
+        &self,
+        round: &mut CompactionRound,
+        extent: Candidate,
+        report: &mut CompactionReport,
+    ) -> Result<Option<(u64, Move)>, StoreError> {
+        let mut copies: BTreeMap<u32, ChunkLocation> = BTreeMap::new();
+        let mut is_corrupt = false;
+        for victim in &round.victims {
+            // Verify first, so that each retry does not copy part of an extent that cannot be
+            // moved.
+            let checked = match round.previously_corrupt.contains(victim) {
+                true => self.check(*victim, &extent).await,
+                false => Ok(()),
+            };
+            let copied = match checked {
+                Ok(()) => self.copy_from(*victim, &extent).await,
+                Err(error) => Err(error),
+            };
+            match copied {
+                Ok(Some(copied)) => copies.extend(copied),
+                Ok(None) => return Ok(None),
+                Err(StoreError::Damaged { .. }) => {
+                    is_corrupt = true;
+                    round.damaged.insert(*victim);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let Candidate { key, row, runs } = extent;
+        if is_corrupt {
+            report.damaged.push((key.extent, key.fragment));
+        }
+        if copies.is_empty() {
+            return Ok(None);
+        }
+        let mut moved = Runs::default();
+        for (number, located) in (0..).zip(runs.iter()) {
+            moved.push(copies.get(&number).copied().unwrap_or(located));
+        }
+        let bytes = copies.values().map(ChunkLocation::bytes).sum();
+        let chunks = moved.chunks();
+        let row_after = IndexRow::Sealed(moved).encode();
+        Ok(Some((bytes, Move { key, expected: row, row: row_after, chunks })))
+    }
+
+    /// Reads and verifies all of an extent's chunks in `victim`.
+    async fn check(&self, victim: SegmentNumber, extent: &Candidate) -> Result<(), StoreError> {
+        for mut range in extent.runs.chunks_in(victim) {
+            while range.start < range.end {
+                let read = self.read_current(extent, range.clone()).await?;
+                if read.is_empty() {
+                    return Ok(());
+                }
+                let read = u32::try_from(read.len()).unwrap_or(u32::MAX);
+                range.start = range.start.saturating_add(read);
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies an extent's chunks out of one segment and returns their new locations. Returns `None`
+    /// if the extent cannot be moved now.
+    async fn copy_from(
+        &self,
+        victim: SegmentNumber,
+        extent: &Candidate,
+    ) -> Result<Option<BTreeMap<u32, ChunkLocation>>, StoreError> {
+        let mut copies: BTreeMap<u32, ChunkLocation> = BTreeMap::new();
+        for mut range in extent.runs.chunks_in(victim) {
+            while range.start < range.end {
+                let read = self.read_current(extent, range.clone()).await?;
+                if read.is_empty() {
+                    return Ok(None);
+                }
+                let next =
+                    range.start.saturating_add(u32::try_from(read.len()).unwrap_or(u32::MAX));
+                let numbers = range.start..next;
+                let locations = self.copy(extent.key, numbers.clone(), read).await?;
+                copies.extend(numbers.zip(locations));
+                range.start = next;
+            }
+        }
+        Ok(Some(copies))
+    }
+
+    /// Reads some of an extent's chunks. Returns no chunks if the extent's index row has changed or
+    /// is being deleted.
+    async fn read_current(
+        &self,
+        extent: &Candidate,
+        chunks: Range<u32>,
+    ) -> Result<Vec<CheckedChunk>, StoreError> {
+        let (usage, reader) = (Arc::clone(&self.usage), Arc::clone(&self.reader));
+        let (key, row, runs) = (extent.key, extent.row.clone(), Arc::clone(&extent.runs));
+        let read = move || -> Result<Vec<CheckedChunk>, StoreError> {
+            if !usage.is_current(key, &row)? {
+                return Ok(Vec::new());
+            }
+            reader.read_many(key, &runs, chunks).into_iter().collect()
+        };
+        self.blocking(read).await
+    }
+
+    /// Appends chunks to the end of the log.
+    async fn copy(
+        &self,
+        key: FragmentKey,
+        numbers: Range<u32>,
+        read: Vec<CheckedChunk>,
+    ) -> Result<Vec<ChunkLocation>, StoreError> {
+        let bytes = read.iter().map(|(_, payload)| payload.len() + HEADER_BYTES).sum();
+        let chunks: Vec<_> =
+            numbers.zip(read).map(|(number, (crc, payload))| (number, crc, payload)).collect();
+        BYTES_COMPACTED.inc_by(saturating_u64(bytes));
+        self.submit(bytes, |reply| Work::Copy { key, chunks, reply }).await
+    }
+
+    async fn move_rows(&self, moves: Vec<Move>) -> Result<u64, StoreError> {
+        if moves.is_empty() {
+            return Ok(0);
+        }
+        let bytes = moves.iter().map(|relocation| relocation.row.len() + HEADER_BYTES).sum();
+        self.submit(bytes, |reply| Work::Move { moves, reply }).await
+    }
+}
