@@ -2,6 +2,7 @@
 
 use quorate_base::types::BucketId;
 
+use super::shards::new_bucket_id;
 use super::error::RegistryError;
 use super::records::BucketRecord;
 use super::replicated_tables::Propagation;
@@ -23,7 +24,7 @@ impl Registry {
             return Err(RegistryError::BucketChanging);
         }
         let renewed = BucketRow {
-            id: BucketId::from_bytes(self.coordinator.context().entropy.next_id()),
+            id: new_bucket_id(self.coordinator.context().entropy.next_id(), row.n),
             epoch: row.epoch.saturating_add(1),
             former: row.predecessors_including_self(),
             ..row.clone()

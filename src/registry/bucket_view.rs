@@ -17,10 +17,12 @@ use super::shards::partitions_of_bucket;
 impl Registry {
     /// Returns whether the cache has every bucket change that was committed before `time`.
     async fn knows_buckets_until(&self, time: HybridTime) -> bool {
-        // A voter may have passed on a committed change as a value that it had only accepted.
-        self.freshness.is_fresh_as_of(time)
-            && self.table_summary(TableId::Buckets).await.is_ok_and(|it| it.undecided.is_empty())
-    }
+        self.freshness.is_fresh_as_of(time) && self.are_buckets_decided().await }
+
+/// Returns whether the cache reflects all local bucket rows. A voter may have passed on a
+/// committed change as a value that it had only accepted.
+#[doc(hidden)]
+pub async fn are_buckets_decided(&self) -> bool { self.table_summary(TableId::Buckets).await.is_ok_and(|it| it.undecided.is_empty()) }
 }
 
 #[async_trait]
@@ -39,7 +41,7 @@ impl BucketView for Registry {
         // Replicas discard the hints of a deleted bucket.
         let may_have_hints =
             |row: &BucketRow| row.state != BucketState::Deleted && row.may_be_under_replicated();
-        let names = self.cache.bucket_names_where(may_have_hints);
+        let names = self.cache.unsettled_buckets_where(may_have_hints);
         if names.is_empty() || is_planted(Mutation::PurgePastObjectHints) {
             return SloppyBuckets::None;
         }

@@ -12,6 +12,7 @@ use quorate_cluster::tables::{
     Level, NodeContext, Outcome, TableId, VOTER_SYNC_AGE_MAX, Version, max_registry_staleness,
 };
 
+use super::shards::new_bucket_id;
 use super::changes::RegistryRequest;
 use super::error::RegistryError;
 use super::lock_rule::{LockRule, ObjectLocking};
@@ -92,7 +93,7 @@ impl CreateBucket {
         let locked = self.locking == ObjectLocking::On;
         BucketRow {
             version: Version::unminted(),
-            id: BucketId::from_bytes(context.entropy.next_id()),
+            id: new_bucket_id(context.entropy.next_id(), self.n()),
             name: self.name.clone(),
             owner: self.owner.clone(),
             created: context.clock.wall(),

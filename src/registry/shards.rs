@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use quorate_base::codec::murmur128;
-use quorate_base::ring::{Layout, Partition};
+use quorate_base::ring::{Layout, Partition, SHARED_FACTOR, UNSHARED_PREFIX};
 use quorate_base::types::{BucketId, Key};
 
 use super::records::BucketRecord;
@@ -17,6 +17,13 @@ fn shard_routing(bucket: BucketId, shard: u16) -> Bytes {
     routing.extend_from_slice(bucket.as_bytes());
     routing.extend_from_slice(&shard.to_be_bytes());
     routing.into()
+}
+
+/// Turns random bytes into the ID of a bucket with replication factor `n`. The first byte keeps the
+/// bucket out of the shared ranges unless it has their replication factor.
+pub(super) fn new_bucket_id(mut random: [u8; 16], n: u8) -> BucketId {
+random[0] = if n == SHARED_FACTOR { random[0] % UNSHARED_PREFIX } else { UNSHARED_PREFIX };
+BucketId::from_bytes(random)
 }
 
 /// Returns the bucket that a routing key belongs to.

@@ -107,7 +107,13 @@ impl Topology {
         layout: &Layout,
         next: LayoutDraft,
     ) -> Result<Arc<Layout>, TopologyError> {
-        let next = Arc::new(layout.succeeded(next).map_err(|error| self.invalid_layout(&error))?);
+        let next = layout.succeeded(next).map_err(|error| self.invalid_layout(&error))?;
+self.propose(layout, next).await
+}
+
+/// Works like [`Topology::propose_layout`] for a successor that is already built.
+pub(super) async fn propose(&self, layout: &Layout, next: Layout) -> Result<Arc<Layout>, TopologyError> {
+let next = Arc::new(next);
         let encoded =
             encode_format(&*next).map_err(|error| TopologyError::Refused(error.to_string()))?;
         // The local voter would accept a larger layout, which no later round could send to the others.

@@ -3,6 +3,7 @@
 //!
 //! The planner starts an ordinary plan with unchanged members, so the usual rules move one replica at
 //! a time. It never replaces a plan, and it leaves the operator's staged changes as they are.
+//! If a plan is running, the planner adds the widening to its target instead of waiting for it.
 //!
 //! # Failure handling
 //! - *A node is down or its disk rejects writes.* The ranges that involve the node stay as they are,
@@ -12,16 +13,15 @@
 
 use std::time::Duration;
 
+use quorate_base::types::NodeId;
 use futures_util::FutureExt;
 
-use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, probe};
-use quorate_base::reconfiguration::SplitBuilder;
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, probe};
 use quorate_base::ring::{
-    CommittedPlan, Layout, LayoutDraft, LayoutVersion, RANGES_MAX, Rebalance, ShardRange, Splits,
+    CommittedPlan, Layout, LayoutDraft, LayoutVersion, Rebalance, ShardRange, Splits,
 };
-use quorate_cluster::tables::Level;
-use quorate_registry::{BucketRecord, shards};
 
+use super::widening::{Widening, default_sharing_threshold};
 use super::plan::HISTORY_MAX;
 use super::proposal::TopologyError;
 use super::service::Topology;
@@ -29,31 +29,11 @@ use super::service::Topology;
 /// The description of the planner's plans in the layout history.
 pub const RANGE_PLAN_DESCRIPTION: &str = "place index ranges (automatic)";
 
-/// The number of ranges beyond which no further bucket gets more metadata replicas. The remaining
-/// ranges are reserved for buckets that grow.
-pub const WIDENING_RANGES_MAX: usize = RANGES_MAX / 2;
-
 /// The interval between two checks.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// The delay before ranges that were left out of a plan are placed again.
 const RETRY_DELAY: Duration = Duration::from_secs(20);
-
-/// Returns the number of metadata replicas that a bucket needs.
-///
-/// A code with `m` parity fragments survives `m` failures, and `2m + 1` replicas keep a majority
-/// through as many. A bucket whose consistency level names its quorum sizes keeps its replication
-/// factor, because more replicas would make its requests less available.
-#[must_use]
-pub fn metadata_replicas_wanted(bucket: &BucketRecord) -> u8 {
-    let parity = bucket.settings.codes.iter().map(|code| code.parity()).max().unwrap_or(0);
-    match bucket.level {
-        Level::All | Level::Numbers { .. } => bucket.n,
-        Level::Eventual | Level::Quorum | Level::Strict | Level::Strong => {
-            bucket.n.max(u8::try_from(2 * parity + 1).unwrap_or(u8::MAX))
-        }
-    }
-}
 
 /// Returns whether the plan in progress was started by the range planner.
 #[must_use]
@@ -65,37 +45,62 @@ fn is_range_entry(plan: &CommittedPlan) -> bool {
     plan.what == [RANGE_PLAN_DESCRIPTION]
 }
 
+/// The state of the planner between checks.
+#[derive(Default)]
+struct PlannerState {
 /// The time at which the planner last had to leave ranges out of a placement.
-type Deferred = Option<Monotonic>;
+deferred: Option<Monotonic>,
+/// The layout version, the count of bucket changes and the sharing threshold for which no
+/// bucket needed a change.
+satisfied: Option<(LayoutVersion, u64, usize)>,
+}
+
+/// Returns whether the running plan leaves a range with fewer replicas than it could have.
+fn has_narrow_target(layout: &Layout) -> bool {
+let (target, nodes) = (layout.target(), layout.target().storage_nodes());
+target.splits().shards.iter().any(|shard| {
+let wanted = usize::from(shard.wanted_replicas).min(nodes);
+shard.ranges.iter().any(|range| usize::from(range.replicas) < wanted)
+})
+}
 
 impl Topology {
     pub(super) fn range_planner(&self) -> Worker {
-        let step: Step<(Self, Deferred)> = |(topology, deferred)| {
+        let step: Step<(Self, PlannerState)> = |(topology, state)| {
             async move {
-                let result = match topology.plan_ranges(deferred).await {
-                    Err(TopologyError::Overtaken) => Ok(()),
-                    result => result,
-                };
-                Some(NextStep::after(INTERVAL).with_error_of(&result))
+                Some(match topology.plan_ranges(state).await {
+// A running plan changes the layout many times per second.
+Err(TopologyError::Overtaken) => NextStep::after(INTERVAL / 20),
+result => NextStep::after(INTERVAL).with_error_of(&result),
+})
             }
             .boxed()
         };
-        Worker::new("range planner", NextStep::after(INTERVAL), (self.clone(), None), step)
+        Worker::new("range planner", NextStep::after(INTERVAL), (self.clone(), <_>::default()), step)
     }
 
-    async fn plan_ranges(&self, deferred: &mut Deferred) -> Result<(), TopologyError> {
-        let Some(mut layout) = self.layout_for_splits() else { return Ok(()) };
-        if self.driving_member(&layout) != Some(self.me()) || layout.course().goal.is_some() {
-            return Ok(());
-        }
-        if let Some(next) = self.with_wanted_replicas(&layout) {
-            layout = self.propose_layout(&layout, next).await?;
-            probe::sometimes("a bucket gets another number of metadata replicas");
-            *deferred = None;
-        }
+    /// Sets the number of widened shards beyond which buckets share ranges, so that a test can
+/// share them with few buckets.
+#[doc(hidden)]
+pub fn set_sharing_threshold(&self, shards: usize) { self.state.lock().sharing_threshold = Some(shards); }
+
+fn can_gain_replicas(&self, node: NodeId) -> bool { self.is_up(node) && self.takes_writes(node) }
+
+async fn plan_ranges(&self, state: &mut PlannerState) -> Result<(), TopologyError> {
+let Some(layout) = self.layout_for_splits() else { return Ok(()) };
+if self.driving_member(&layout) != Some(self.me()) { return Ok(()); }
+Box::pin(self.set_wanted_replicas(&layout, state)).await?;
+let (layout, deferred) = (self.layout()?, &mut state.deferred);
         let now = self.coordinator.context().clock.monotonic();
         let is_due = deferred.is_none_or(|since| now.since(since) >= RETRY_DELAY);
-        if !layout.splits().needs_placement || !is_due || self.repair.progress().paused {
+        if layout.course().goal.is_some() {
+if is_due && has_narrow_target(&layout) {
+Box::pin(self.propose_with_target(&layout, layout.successor())).await?;
+*deferred = Some(now);
+}
+return Ok(());
+}
+if !layout.splits().needs_placement || !is_due || self.repair.progress().paused {
             return Ok(());
         }
         let placed = self.feasible_placement(&layout);
@@ -111,34 +116,36 @@ impl Topology {
         self.propose_layout(&layout, next).await.map(drop)
     }
 
-    /// Returns the next layout if a bucket needs another number of metadata replicas.
-    fn with_wanted_replicas(&self, layout: &Layout) -> Option<LayoutDraft> {
-        let mut changes = Vec::new();
-        let mut ranges = layout.range_count();
-        for bucket in self.registry.buckets() {
-            let wanted = metadata_replicas_wanted(&bucket);
-            if wanted == bucket.n && layout.range_count() == 0 {
-                continue;
-            }
-            let mut shards = shards(&bucket);
-            let split = |routing: &[u8]| layout.splits().shard(routing);
-            shards.retain(|it| split(it).map_or(bucket.n, |shard| shard.wanted_replicas) != wanted);
-            let added = shards.iter().filter(|routing| split(routing).is_none()).count();
-            if added == 0 || ranges + added <= WIDENING_RANGES_MAX {
-                ranges += added;
-                changes.extend(shards.into_iter().map(|routing| (routing, bucket.n, wanted)));
-            }
-        }
-        if changes.is_empty() {
-            return None;
-        }
-        let mut builder = SplitBuilder::new(layout, self.layout_nonce()).ok()?;
-        for (routing, n, wanted) in changes {
-            if let Err(error) = builder.set_replicas(&routing, n, wanted) {
-                log::debug!(%error, "deferred a change to the metadata replicas of a bucket");
-            }
-        }
-        builder.finish()
+/// Creates the ranges that the buckets need, and records how many replicas each is to get.
+async fn set_wanted_replicas(&self, layout: &Layout, state: &mut PlannerState) -> Result<(), TopologyError> {
+let configured = self.state.lock().sharing_threshold;
+let threshold = match self.is_upgraded() { true => configured.unwrap_or_else(|| default_sharing_threshold(layout)), false => usize::MAX };
+let inputs = Some((layout.version(), self.registry.bucket_changes(), threshold));
+if state.satisfied == inputs { return Ok(()); }
+let widening = Widening::of(layout, &self.registry.buckets(), threshold);
+if widening.is_empty() { state.satisfied = inputs; return Ok(()); }
+// An earlier release may have created a bucket that must leave the ring partition first.
+let may_share = !widening.to_share.is_empty() && self.knows_all_buckets(layout).await;
+let layout = self.layout()?;
+let mut widening = Widening::of(&layout, &self.registry.buckets(), threshold);
+widening.to_share.retain(|_| may_share);
+if let Some(next) = widening.apply(&layout, self.layout_nonce()) {
+self.propose_with_target(&layout, next).await?;
+probe::sometimes("a bucket gets another number of metadata replicas");
+state.deferred = None;
+}
+Ok(())
+}
+
+/// Proposes `next` after extending the target of a running plan to its ranges, unless no range
+/// and no target would change.
+async fn propose_with_target(&self, layout: &Layout, mut next: LayoutDraft) -> Result<(), TopologyError> {
+if let Some(goal) = &mut next.course.goal {
+let target = layout.target_with(&next.course.splits, |node| self.can_gain_replicas(node))?;
+if next.course.splits == *layout.splits() && target.splits().shards == goal.splits().shards { return Ok(()); }
+**goal = target;
+}
+self.propose_layout(layout, next).await.map(drop)
     }
 
     /// Places the ranges, but leaves those unchanged that keep their replicas or that involve an
@@ -146,7 +153,7 @@ impl Topology {
     fn feasible_placement(&self, layout: &Layout) -> Splits {
         let mut placed = layout.placed_splits();
         let is_available = |range: &ShardRange| {
-            range.replica_nodes().iter().all(|node| self.is_up(*node) && self.takes_writes(*node))
+            range.replica_nodes().iter().all(|node| self.can_gain_replicas(*node))
         };
         let targets = placed.shards.iter_mut().flat_map(|shard| &mut shard.ranges);
         for (target, current) in targets.zip(layout.splits().ranges()) {

@@ -3,9 +3,9 @@
 
 use bytes::Bytes;
 
-use quorate_base::ring::{ShardSegment, is_valid_boundary};
+use quorate_base::ring::{Partition, ShardSegment, is_valid_boundary};
 use quorate_cluster::tables::{KeyIntervals, TableId, scan_ranges};
-use quorate_store::{Family, MetaStore, StoreError, Visit};
+use quorate_store::{Family, KeyRange, MetaStore, StoreError, Visit};
 
 /// The column families that make up the size of a segment, with the table whose keys they use.
 /// Uploads are omitted, because their rows are temporary.
@@ -30,6 +30,12 @@ pub(super) fn estimate(meta: &dyn MetaStore, segment: &ShardSegment) -> u64 {
         ranges.iter().map(|range| meta.approximate_bytes(*family, range)).sum()
     };
     MEASURED.iter().map(of_family).sum()
+}
+
+/// Works like [`estimate`] for all shards of a home.
+pub(super) fn estimate_home(meta: &dyn MetaStore, home: Partition) -> u64 {
+let range = KeyRange::prefix(home.to_be_bytes());
+MEASURED.iter().map(|(family, _)| meta.approximate_bytes(*family, &range)).sum()
 }
 
 /// Returns whether this node stores no row of a segment, not even a tombstone.

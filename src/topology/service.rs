@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use quorate_base::consensus::majority;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -17,7 +18,7 @@ use quorate_base::reconfiguration::{MoveProgress, ReplicaAssignments};
 use quorate_base::ring::{Epoch, Layout, LayoutVersion, Partition, Reassignment};
 use quorate_base::types::NodeId;
 use quorate_blob::Blobs;
-use quorate_cluster::membership::Membership;
+use quorate_cluster::membership::{Membership, facts};
 use quorate_cluster::tables::{Coordinator, Hints, METADATA_PARTITION, Repair};
 use quorate_network::net::{HandlerError, Message, ServiceId};
 use quorate_registry::Registry;
@@ -97,7 +98,9 @@ pub(super) struct RebalanceState {
     pub(super) wait_reasons: BTreeMap<Partition, String>,
     /// The time at which each unfinished join was first seen.
     pub(super) joining_since: BTreeMap<(Partition, Epoch), quorate_base::env::Monotonic>,
-    /// The responses to the last survey of uncounted replicas.
+    /// The number of shards beyond which buckets share ranges, if it is not the default.
+pub(super) sharing_threshold: Option<usize>,
+/// The responses to the last survey of uncounted replicas.
     pub(super) uncounted: UncountedReplicas,
     /// The current layout version, and when it was first seen.
     pub(super) last_step: Option<(LayoutVersion, quorate_base::env::Monotonic)>,
@@ -180,7 +183,21 @@ impl Topology {
         }
     }
 
-    /// Returns the replication factors in use. Deleted buckets are included, because their
+    /// Returns whether every member can decode shared ranges and the state of absent members.
+pub(super) fn is_upgraded(&self) -> bool { matches!(self.coordinator.member_below(facts::LARGE_NODE_REVISION), Ok(None)) }
+
+/// Synchronizes the registry with a majority of the metadata voters. Returns whether this node
+/// then knows every bucket that was created before the call.
+pub(super) async fn knows_all_buckets(&self, layout: &Layout) -> bool {
+let voters = layout.deciders().nodes;
+let mut missing = majority(voters.len());
+for voter in voters {
+if missing > 0 && self.is_up(voter) && (voter == self.me() || Box::pin(self.registry.agrees_with(voter)).await.unwrap_or(false)) { missing -= 1; }
+}
+missing == 0 && self.registry.are_buckets_decided().await
+}
+
+/// Returns the replication factors in use. Deleted buckets are included, because their
     /// tombstones remain.
     pub(super) fn replication_factors(&self) -> BTreeSet<usize> {
         let used = self.registry.copies_ever().into_iter().map(usize::from);

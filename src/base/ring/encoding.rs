@@ -117,7 +117,7 @@ mod tests {
     }
 
     fn read(layout: &Layout) -> UncheckedLayout {
-        UncheckedLayout {
+        UncheckedLayout { absences: layout.absences().clone(),
             cluster: layout.cluster(),
             version: layout.version(),
             partitions: layout.partitions(),

@@ -28,6 +28,8 @@ pub(super) struct Schemes {
     pub(super) factors: BTreeSet<usize>,
     /// The highest replication factor of an existing bucket.
     pub(super) replicas_max: usize,
+/// Whether all members can heal around the rows that have only one replica.
+pub(super) records_sole_holders: bool,
     /// The codes of existing buckets, without the codes that the cluster is already too small for.
     pub(super) codes: BTreeSet<Code>,
 }
@@ -61,12 +63,13 @@ pub(super) fn widespread_outage(layout: &Layout, down: &BTreeSet<NodeId>) -> Opt
     (failed > limit).then_some(Hold::ManyDown(failed))
 }
 
-/// Checks that `remaining` storage nodes can hold every replica and fragment.
+/// Checks that `remaining` storage nodes can hold three replicas and every fragment. A bucket with
+/// more replicas than nodes keeps one replica on each node, which is all that it has now.
 pub(super) fn lacks_spare_node(schemes: &Schemes, remaining: usize) -> Option<Hold> {
     if is_planted(Mutation::OutWithoutSpare) {
         return None;
     }
-    let replicas = schemes.replicas_max.max(DEFAULT_REPLICATION_FACTOR);
+    let replicas = DEFAULT_REPLICATION_FACTOR;
     let code = schemes.codes.iter().find(|code| code.fragments() > remaining);
     (remaining < replicas)
         .then_some(Hold::NoSpareNode(replicas))
@@ -87,7 +90,7 @@ pub(super) fn lacks_sources(
     let live = |nodes: &[NodeId]| nodes.iter().filter(|it| !unavailable.contains(it)).count();
     // The live replicas must intersect every majority.
     let is_short =
-        |nodes: &[NodeId]| nodes.contains(&node) && live(nodes) <= tolerated_failures(nodes.len());
+        |nodes: &[NodeId]| nodes.contains(&node) && live(nodes) <= tolerated_failures(nodes.len()) && !(nodes.len() == 1 && schemes.records_sole_holders);
     layout.all_partitions().find_map(|partition| {
         let replica_set = ReplicaSet::of(layout, partition);
         let factor = schemes.factors.iter().find(|n| {

@@ -45,7 +45,8 @@ pub(super) enum Hold {
     DiskSpace(NodeId),
     /// The member has returned, but it is being rebuilt or its disk is not healthy.
     NotReady,
-}
+/// The member has returned after it was written off, and still holds rows.
+WrittenOff, }
 
 impl Hold {
     /// Returns the stable name that the admin API reports.
@@ -64,7 +65,7 @@ impl Hold {
             Self::Waiting(_) | Self::AutomaticPlan => "waiting",
             Self::Danger(_) | Self::CodeZoneUnsafe(_) => "unsafe_placement",
             Self::DiskSpace(_) => "disk_space",
-            Self::NotReady => "not_ready",
+            Self::NotReady | Self::WrittenOff => "not_ready",
         }
     }
 
@@ -103,7 +104,8 @@ impl Hold {
                 code.fragments()
             ),
             Self::TooFewReplicas(1) => {
-                "it holds the only replica of buckets with replication factor 1".to_owned()
+                "a bucket with replication factor 1 exists or has existed, and a member has not been \
+                 upgraded".to_owned()
             }
             Self::TooFewReplicas(n) => {
                 format!("some of its partitions have too few of their {n} replicas to copy from")
@@ -125,7 +127,8 @@ impl Hold {
             Self::DiskSpace(node) => {
                 format!("{} does not report enough free space for its share", name(*node))
             }
-            Self::NotReady => "it is being rebuilt or its disk is not healthy".to_owned(),
+            Self::WrittenOff => { "it was written off and is still emptying its disks".to_owned() }
+Self::NotReady => "it is being rebuilt or its disk is not healthy".to_owned(),
         };
         format!("it is not {action} because {cause}")
     }

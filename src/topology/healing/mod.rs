@@ -14,11 +14,12 @@
 //!    an outage does not count toward `repair.out_after`.
 //! 3. A member that is out is never abandoned. A joining replica must merge enough previous
 //!    replicas without it, so a member is marked out only if its partitions have these replicas.
-//! 4. A member that is out stays a former replica of its partitions until it has handed them off or
-//!    is removed. These partitions purge no tombstones, so its disks cannot resurrect deleted data.
+//!    Rows with replication factor 1 wait for the member instead (see `sole_holders`).
+//! 4. A member that is out stays a former replica of its partitions until it has handed them off,
+//!    is removed or is written off (see `write_off`). Until then, they purge no tombstones.
 //! 5. An automatic plan never replaces an operator's plan or discards staged changes.
-//! 6. An automatic plan keeps every replication factor and erasure code in use, keeps their spread
-//!    over zones, and fills no disk beyond 85 %.
+//! 6. An automatic plan keeps three replicas and every erasure code in use, keeps their spread over
+//!    zones, and fills no disk beyond 85 %. No bucket's replication factor prevents such a plan.
 //!
 //! # Failure handling
 //! - *A voter restarts.* Its timers restart from zero. The other voters may still form a majority.
@@ -34,7 +35,9 @@ mod guards;
 mod hold;
 mod maintenance;
 mod report;
+mod sole_holders;
 mod timers;
+mod write_off;
 mod worker;
 
 #[cfg(test)]
@@ -42,6 +45,7 @@ mod tests;
 
 pub use maintenance::MAINTENANCE_MAX;
 pub use report::{HealingMember, HealingReport};
+pub use write_off::DEFAULT_REBUILD_AFTER;
 pub use timers::HealingSettings;
 pub(super) use timers::VoterView;
 pub(super) use worker::Healer;

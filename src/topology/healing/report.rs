@@ -1,5 +1,6 @@
 //! The operator-facing report and the metrics of self-healing.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -18,8 +19,9 @@ static MEMBERS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     metrics::gauges(
         "quorate_healing_members",
         "Number of members by self-healing state, as this node sees them. The state label is out \
-         (marked out), maintenance (in maintenance) or blocked (down for longer than \
-         repair.out_after, but a guard prevents marking it out).",
+         (marked out), written_off (out for longer than repair.rebuild_after), maintenance (in \
+         maintenance) or blocked (down for longer than repair.out_after, but a guard prevents \
+         marking it out).",
         &["state"],
     )
 });
@@ -62,7 +64,7 @@ pub struct HealingMember {
     /// `no_spare_node`, `too_few_sources`, `unsafe_placement`, `disk_space`, `operator_plan`,
     /// `repair_paused` and `not_ready`.
     pub hold: Option<String>,
-    /// A human-readable explanation of `hold`.
+    /// A human-readable explanation of `hold`, or of the work that waits for a member that is out.
     pub explanation: Option<String>,
     /// The step that lifts the hold, apart from starting nodes; `null` if there is none.
     pub remedy: Option<String>,
@@ -78,7 +80,8 @@ impl Topology {
         let (down, names) = (self.down_members(layout), self.coordinator.peers().names());
         let name = |node| quorate_base::types::name_of(&names, node);
         let (healing, now) = (&layout.course().healing, self.coordinator.context().time_of_day().0);
-        let state = self.healer.state.lock();
+        let absences: BTreeMap<NodeId, String> = down.iter().filter_map(|node| Some((*node, self.explain_absence(layout, *node)?))).collect();
+let state = self.healer.state.lock();
         let describe = |member: &Member| {
             let node = member.node;
             let (out, is_down) = (healing.out.get(&node), down.contains(&node));
@@ -103,7 +106,7 @@ impl Topology {
                 out_since_unix_ms: out.map(|out| out.since),
                 maintenance_seconds: left.map(|left| left.as_secs()),
                 hold: hold.as_ref().map(|hold| hold.code().to_owned()),
-                explanation: hold.as_ref().map(|hold| hold.explain(action, &name)),
+                explanation: hold.as_ref().map(|hold| hold.explain(action, &name)).or_else(|| absences.get(&node).cloned()),
                 remedy: hold
                     .as_ref()
                     .and_then(Hold::remedy)
@@ -129,6 +132,6 @@ impl Topology {
         };
         set("out", |member| member.out_since_unix_ms.is_some());
         set("maintenance", |member| member.maintenance_seconds.is_some());
-        set("blocked", |member| member.is_blocked);
+        set("blocked", |member| member.is_blocked); MEMBERS.with_label_values(&["written_off"]).set(layout.absences().written_off.len() as i64);
     }
 }

@@ -78,7 +78,7 @@ fn situation<'a>(layout: &'a Layout, down: &[u8]) -> Situation<'a> {
         rebuilding: BTreeSet::new(),
         views: voters.map(|it| (it, view.clone())).collect(),
         disks: up.map(|it| (it, DiskUsage { used: 100, free: 900, is_healthy: true })).collect(),
-        schemes: Schemes { factors: [3].into(), replicas_max: 3, codes: BTreeSet::new() },
+        schemes: Schemes { factors: [3].into(), replicas_max: 3, ..Schemes::default() },
         older_member: None,
         is_repair_paused: false,
         down,
@@ -171,6 +171,15 @@ fn partitions_must_have_enough_replicas_to_copy_from() {
     assert_eq!(with_factor(1), Some(Hold::TooFewReplicas(1)));
     assert_eq!(with_factor(2), None);
     assert_eq!(hold(&rebuilding), Some(Hold::TooFewReplicas(3)));
+}
+
+#[test]
+fn no_replication_factor_prevents_healing() {
+let layout = cluster("aaaa");
+for n in 1..=9 {
+let schemes = Schemes { factors: [3, n].into(), replicas_max: n, records_sole_holders: true, codes: BTreeSet::new() };
+assert_eq!(hold(&Situation { schemes, ..situation(&layout, &[1]) }), None, "n={n}");
+}
 }
 
 #[test]

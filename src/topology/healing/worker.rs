@@ -1,6 +1,7 @@
 //! The self-healing worker. It observes the members, collects the views of the metadata voters, and
 //! commits the automatic plans that `decision` calls for.
 
+use std::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
@@ -23,11 +24,11 @@ use super::guards::{DiskUsage, Schemes};
 use super::hold::Hold;
 use super::timers::{HealingSettings, Timers, VoterView};
 
-static CHANGES: LazyLock<IntCounterVec> = LazyLock::new(|| {
+pub(super) static CHANGES: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_healing_changes_total",
-        "Number of members that this node marked out or took back in. The change label is out or \
-         in.",
+        "Number of members that this node marked out, wrote off or took back in. The change label \
+         is out, written_off or in.",
         &["change"],
     )
 });
@@ -45,15 +46,15 @@ pub(crate) struct Healer {
 
 pub(super) struct HealerState {
     pub(super) settings: HealingSettings,
-    pub(super) timers: Timers,
+    /// The time for which a member must be out before it is written off. Zero means never.
+pub(super) rebuild_after: Duration, pub(super) timers: Timers,
     /// The holds of the last decision.
     pub(super) holds: BTreeMap<NodeId, Hold>,
 }
 
 impl Default for HealerState {
     fn default() -> Self {
-        let (timers, holds) = <_>::default();
-        Self { settings: HealingSettings::DISABLED, timers, holds }
+        let (rebuild_after, timers, holds) = <_>::default(); Self { settings: HealingSettings::DISABLED, rebuild_after, timers, holds }
     }
 }
 
@@ -113,7 +114,7 @@ impl Topology {
             return next;
         }
         let result = match decision.mark_out.is_empty() && decision.take_in.is_empty() {
-            true => self.forget_ended_maintenance(&layout).await,
+            true => self.end_waits().await,
             false => self.commit_decision(&layout, &decision).await,
         };
         if let Err(error) = &result {
@@ -122,7 +123,14 @@ impl Topology {
         next.with_error_of(&result)
     }
 
-    /// Returns the members that are not serving. A node that never finishes starting is down.
+    /// Removes from the layout whatever the cluster no longer has to wait for.
+async fn end_waits(&self) -> Result<(), TopologyError> {
+self.forget_ended_maintenance(&*self.layout()?).await?;
+Box::pin(self.forget_sole_holders(&*self.layout()?)).await?;
+Box::pin(self.write_off_overdue(&*self.layout()?)).await
+}
+
+/// Returns the members that are not serving. A node that never finishes starting is down.
     pub(super) fn down_members(&self, layout: &Layout) -> BTreeSet<NodeId> {
         let peers = self.membership.gossip().peers();
         let up = peers.iter().filter(|peer| has_startup_facts(peer)).map(|peer| peer.node);
@@ -181,7 +189,7 @@ impl Topology {
         let (buckets, nodes) = (self.registry.buckets(), layout.storage_nodes());
         let codes = buckets.iter().flat_map(|bucket| bucket.settings.codes.iter().copied());
         Schemes {
-            factors: self.replication_factors(),
+            factors: self.replication_factors(), records_sole_holders: self.is_upgraded(),
             replicas_max: buckets.iter().map(|bucket| usize::from(bucket.n)).max().unwrap_or(0),
             codes: codes.filter(|code| code.fragments() <= nodes).collect(),
         }

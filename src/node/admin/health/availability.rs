@@ -19,12 +19,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::start::{DEFAULT_REPLICATION_FACTOR, Node};
 use quorate_admin::admin_api::{Finding, QuorumShortfall, WithoutQuorum};
-use quorate_base::ring::{Layout, Partition};
+use quorate_base::ring::{Layout, Partition, SplitShard};
 use quorate_base::types::{NodeId, counted};
 use quorate_cluster::tables::{Level, ReplicaSet};
 use quorate_registry::settings::KvMode;
-use quorate_registry::{BucketRecord, bucket_of, shards};
-use quorate_topology::UncountedReplicas;
+use quorate_registry::BucketRecord;
+use quorate_topology::{UncountedReplicas, own_shards, unsplit_shards, uses_shared_ranges};
 
 use super::codes::HealthCode;
 
@@ -106,7 +106,7 @@ pub(crate) struct QuorumRequirements {
     pub(crate) levels: BTreeSet<(usize, Level)>,
     /// The requirements of each range, which replace those of the ring. The ranges of deleted
     /// buckets have no entry.
-    pub(crate) ranges: BTreeMap<Partition, RangeQuorum>,
+    pub(crate) ranges: BTreeMap<Partition, Vec<RangeQuorum>>,
 }
 
 /// The quorums that one range needs.
@@ -138,9 +138,7 @@ pub(crate) fn availability(
     let members: BTreeMap<NodeId, NodeAbility> =
         members.map(|member| (member.node, ability_of(member.node))).collect();
     let mut availability = QuorumAvailability::default();
-    if uncounted.is_empty() && members.values().all(|ability| *ability == NodeAbility::Up) {
-        return availability;
-    }
+    
     let of_member = |node: &NodeId| members.get(node).copied().unwrap_or(NodeAbility::Down);
     let largest_factor =
         requirements.majorities.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
@@ -153,9 +151,14 @@ pub(crate) fn availability(
         let nodes: Vec<(NodeId, NodeAbility)> = replica_set.all().iter().map(of_replica).collect();
         if !partition.is_range() {
             availability.evaluate(partition, &nodes, requirements);
-        } else if let Some(range) = requirements.ranges.get(&partition) {
-            availability.evaluate(partition, &nodes, &range.requirements());
         }
+let quorums = requirements.ranges.get(&partition).map_or(&[][..], Vec::as_slice);
+for range in quorums { availability.evaluate(partition, &nodes, &range.requirements()); }
+let has_single_replicas = match partition.is_range() { true => !quorums.is_empty(), false => requirements.levels.iter().any(|(n, _)| *n == 1) };
+for holder in layout.absences().sole_holders_of(partition).filter(|_| has_single_replicas) {
+let only = RangeQuorum { replicas: 1, level: Level::Strict, needs_majority: true };
+availability.evaluate(partition, &[(holder, NodeAbility::Down)], &only.requirements());
+}
         let replicas = replica_set.owners(largest_factor).iter();
         let down = replicas.filter(|it| of_member(it) == NodeAbility::Down).count();
         availability.under_replicated += usize::from(down > 0);
@@ -226,10 +229,8 @@ impl Node {
     /// Returns the quorum requirements of all buckets, as input for [`availability`].
     pub(crate) fn quorum_requirements(&self, layout: &Layout) -> QuorumRequirements {
         let buckets = self.registry().buckets();
-        let is_on_ring = |bucket: &&BucketRecord| {
-            layout.range_count() == 0
-                || shards(bucket).iter().any(|routing| layout.splits().shard(routing).is_none())
-        };
+        let is_all_shared = layout.unshared_partitions().next().is_none();
+let is_on_ring = |bucket: &&BucketRecord| { unsplit_shards(layout, bucket) > 0 && !(is_all_shared && uses_shared_ranges(layout, bucket)) };
         let on_ring: Vec<&BucketRecord> =
             buckets.iter().map(|it| &**it).filter(is_on_ring).collect();
         let mut requirements = QuorumRequirements::default();
@@ -238,16 +239,20 @@ impl Node {
                 majority_factors(on_ring.iter().map(|it| (it.n, it.level, it.settings.kv)));
             requirements.levels = on_ring.iter().map(|it| (usize::from(it.n), it.level)).collect();
         }
-        for shard in &layout.splits().shards {
-            let bucket = bucket_of(&shard.routing).and_then(|id| self.registry().bucket_by_id(id));
-            let Some(bucket) = bucket else { continue };
-            let needs_majority = !bucket.level.is_sloppy() || bucket.settings.kv == KvMode::Strong;
-            requirements.ranges.extend(shard.ranges.iter().map(|range| {
-                let replicas = usize::from(range.replicas);
-                let level = bucket.level.widened(bucket.n.into(), replicas);
-                (range.partition, RangeQuorum { replicas, level, needs_majority })
-            }));
-        }
+        let needs = |it: &BucketRecord| (it.n, it.level, !it.level.is_sloppy() || it.settings.kv == KvMode::Strong);
+let mut require = |shards: &[SplitShard], (n, level, needs_majority): (u8, Level, bool)| {
+for range in shards.iter().flat_map(|shard| &shard.ranges) {
+let replicas = usize::from(range.replicas);
+let quorum = RangeQuorum { replicas, level: level.widened(n.into(), replicas), needs_majority };
+requirements.ranges.entry(range.partition).or_default().push(quorum);
+}
+};
+let mut shared = BTreeSet::new();
+for bucket in &buckets {
+require(own_shards(layout, bucket), needs(bucket));
+shared.extend(uses_shared_ranges(layout, bucket).then(|| needs(bucket)));
+}
+shared.into_iter().for_each(|needs| require(layout.splits().shared(), needs));
         requirements
     }
 }

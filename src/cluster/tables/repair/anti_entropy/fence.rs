@@ -38,6 +38,8 @@
 //!   strict when it is retried.
 //! - *A former replica is down.* It may be assigned the partition again with its old rows, so the
 //!   partition purges nothing until that node has handed off its rows or is removed.
+//! - *A former replica is written off.* It will delete its rows before it gets an assignment. Until
+//!   then, its sloppy writes are treated like hints, so it confirms no fence even if it is up.
 //! - *A member runs a release with one watermark per partition.* Rule 1 is not applied.
 
 use std::collections::BTreeMap;
@@ -235,7 +237,8 @@ impl Repair {
     ) -> Result<FenceResponses, ReplicationError> {
         let (me, peers) = (self.me(), self.coordinator.peers());
         let can_store = |node: &NodeId| {
-            replicas.contains(node) || (self.is_up(*node) && peers.takes_writes(*node))
+            let is_written_off = scope.layout.absences().written_off.contains(node);
+replicas.contains(node) || (self.is_up(*node) && peers.takes_writes(*node) && !is_written_off)
         };
         let (mut first, absent): (Vec<NodeId>, Vec<NodeId>) =
             members.iter().copied().filter(|node| *node != me).partition(can_store);

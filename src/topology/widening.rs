@@ -1,0 +1,148 @@
+//! The choice of ranges that give each bucket its metadata replicas. This module performs no I/O.
+//!
+//! While few buckets need more replicas, each of their shards gets a range of its own, and no other
+//! bucket is affected. Once these ranges would outnumber the ring partitions, each ring partition
+//! gets one shared range instead. A further bucket is then wide from its creation, without any
+//! change to the layout. Only the buckets that cannot use the shared width get their own ranges.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use quorate_base::env::log;
+use quorate_base::reconfiguration::SplitBuilder;
+use quorate_base::ring::{Layout, LayoutDraft, Partition, RANGES_MAX, SHARED_FACTOR, SplitShard, UNSHARED_PREFIX};
+use quorate_cluster::tables::Level;
+use quorate_registry::{BucketRecord, shards};
+
+/// The number of ranges beyond which no further small bucket gets ranges of its own. The remaining
+/// ranges are reserved for buckets that grow.
+pub const WIDENING_RANGES_MAX: usize = RANGES_MAX / 2;
+/// The number of widened shards up to which even a small ring has no shared ranges.
+const SHARING_THRESHOLD_MIN: usize = 256;
+
+/// Returns the number of metadata replicas that a bucket needs.
+///
+/// A code with `m` parity fragments survives `m` failures, and `2m + 1` replicas keep a majority
+/// through as many. A bucket whose consistency level names its quorum sizes keeps its replication
+/// factor, because more replicas would make its requests less available.
+#[must_use]
+pub fn metadata_replicas_wanted(bucket: &BucketRecord) -> u8 {
+    let parity = bucket.settings.codes.iter().map(|code| code.parity()).max().unwrap_or(0);
+    match bucket.level {
+        Level::All | Level::Numbers { .. } => bucket.n,
+        Level::Eventual | Level::Quorum | Level::Strict | Level::Strong => {
+            bucket.n.max(u8::try_from(2 * parity + 1).unwrap_or(u8::MAX))
+        }
+    }
+}
+
+/// Returns the shards of a bucket that have their own ranges.
+#[must_use]
+pub fn own_shards<'a>(layout: &'a Layout, bucket: &BucketRecord) -> &'a [SplitShard] {
+layout.splits().shards_with_prefix(bucket.id.as_bytes())
+}
+
+/// Returns the number of a bucket's shards that have no ranges of their own.
+#[must_use]
+pub fn unsplit_shards(layout: &Layout, bucket: &BucketRecord) -> usize {
+usize::from(bucket.index_shards.max(1)).saturating_sub(own_shards(layout, bucket).len())
+}
+
+/// Returns whether shared ranges store a shard of the bucket, or will once all of them exist.
+#[must_use]
+pub fn uses_shared_ranges(layout: &Layout, bucket: &BucketRecord) -> bool {
+!layout.splits().shared().is_empty() && has_shared_id(bucket) && unsplit_shards(layout, bucket) > 0
+}
+
+fn has_shared_id(bucket: &BucketRecord) -> bool { bucket.id.as_bytes()[0] != UNSHARED_PREFIX }
+
+/// Returns whether a bucket works with any number of replicas in a shared range.
+fn can_share(bucket: &BucketRecord) -> bool {
+has_shared_id(bucket) && bucket.n == SHARED_FACTOR && !matches!(bucket.level, Level::All | Level::Numbers { .. })
+}
+
+/// Returns the number of widened shards beyond which buckets share ranges.
+pub(super) fn default_sharing_threshold(layout: &Layout) -> usize {
+(layout.ring_size().get() as usize).clamp(SHARING_THRESHOLD_MIN, WIDENING_RANGES_MAX / 4)
+}
+
+/// Returns the number of replicas for the shared ranges, or `None` if the cluster needs none. It is
+/// the smallest number that is too few for at most `threshold` shards. It does not fall while a
+/// bucket in the shared ranges needs it.
+fn shared_width(layout: &Layout, buckets: &[Arc<BucketRecord>], threshold: usize) -> Option<u8> {
+let current = layout.splits().shared().iter().map(|shard| shard.wanted_replicas).max();
+let (mut demand, mut width) = (BTreeMap::<u8, usize>::new(), SHARED_FACTOR);
+for bucket in buckets.iter().filter(|bucket| can_share(bucket)) {
+let wanted = metadata_replicas_wanted(bucket);
+*demand.entry(wanted).or_default() += usize::from(bucket.index_shards);
+if wanted > width && unsplit_shards(layout, bucket) > 0 { width = wanted.min(current.unwrap_or(width)); }
+}
+while demand.range(width + 1..).map(|(_, shards)| shards).sum::<usize>() > threshold { width += 1; }
+let fits = layout.range_count() + (layout.ring_size().get() as usize) < RANGES_MAX;
+(current.is_some() || (width > SHARED_FACTOR && fits)).then_some(width)
+}
+
+/// The number of replicas that one shard is to get.
+struct ShardChange { routing: Bytes, n: u8, wanted: u8 }
+
+/// The changes that a layout needs.
+#[derive(Default)]
+pub(super) struct Widening {
+shards: Vec<ShardChange>,
+/// The ring partitions that get a shared range, with its number of replicas.
+pub(super) to_share: Vec<(Partition, u8)>,
+}
+
+impl Widening {
+/// Finds the changes for these buckets. Buckets share ranges beyond `threshold` widened shards.
+pub(super) fn of(layout: &Layout, buckets: &[Arc<BucketRecord>], threshold: usize) -> Self {
+let (mut widening, width) = (Self::default(), shared_width(layout, buckets, threshold));
+let mut ranges = layout.range_count();
+for bucket in buckets {
+let (n, wanted) = (bucket.n, metadata_replicas_wanted(bucket));
+widening.resize(own_shards(layout, bucket), n, wanted);
+let shared = width.filter(|_| has_shared_id(bucket));
+let must_leave = shared.is_some() && n != SHARED_FACTOR;
+let is_served = match shared {
+Some(width) if can_share(bucket) => wanted <= width,
+Some(width) if n == SHARED_FACTOR => wanted == width,
+_ => wanted == n,
+};
+let added = unsplit_shards(layout, bucket);
+if added > 0 && (must_leave || (!is_served && ranges + added <= WIDENING_RANGES_MAX)) {
+ranges += added;
+let unsplit = shards(bucket).into_iter().filter(|it| layout.splits().shard(it).is_none());
+widening.shards.extend(unsplit.map(|routing| ShardChange { routing, n, wanted }));
+}
+}
+if let Some(width) = width {
+widening.resize(layout.splits().shared(), SHARED_FACTOR, width);
+widening.to_share = layout.unshared_partitions().map(|ring| (ring, width)).collect();
+}
+widening
+}
+
+fn resize(&mut self, shards: &[SplitShard], n: u8, wanted: u8) {
+let resized = shards.iter().filter(|shard| shard.wanted_replicas != wanted);
+self.shards.extend(resized.map(|it| ShardChange { routing: it.routing.clone(), n, wanted }));
+}
+
+pub(super) fn is_empty(&self) -> bool { self.shards.is_empty() && self.to_share.is_empty() }
+
+/// Returns the successor of `layout` with the changes that are possible now, if there are any.
+pub(super) fn apply(self, layout: &Layout, nonce: u32) -> Option<LayoutDraft> {
+let (mut builder, mut occupied) = (SplitBuilder::for_widening(layout, nonce), BTreeSet::new());
+for ShardChange { routing, n, wanted } in self.shards {
+if let Err(error) = builder.set_replicas(&routing, n, wanted) {
+log::debug!(%error, "deferred a change to the metadata replicas of a bucket");
+occupied.insert(layout.partition_of(&routing));
+}
+}
+for (ring, width) in self.to_share.into_iter().filter(|(it, _)| !occupied.contains(it)) {
+if let Err(error) = builder.share(ring, width) { log::debug!(%error, partition = %ring, "deferred the creation of a shared range"); }
+}
+builder.finish()
+}
+}
