@@ -53,6 +53,14 @@ const fn sites((name, about): Pair, first: u64, symptom: &'static str) -> Bug {
 /// The bugs that the code tests for with `has_bug`.
 pub const NAMED: &[Bug] = &[
     test(
+        (
+            "sole-holder-ignored",
+            "A replica serves rows whose only copy is on a member that is out.",
+        ),
+        ("healing", "absence::only_replica_waits_for_its_member_while_other_buckets_heal"),
+        "I9: an object is reported as absent",
+    ),
+    test(
         ("versioning-without-copies", "A replaced home enables versioning."),
         ("site_merge", "isolated_home_cannot_hide_a_later_write_below_a_version"),
         "an older write is current",

@@ -1,6 +1,9 @@
 //! Tests of self-healing: a member that stays down is marked out, unless a guard forbids it, and is
 //! taken back in when it returns.
 
+mod absence;
+mod widening;
+
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,7 +82,7 @@ fn with_cluster(nodes: u8, code: Option<&str>, test: impl AsyncFnOnce(&TestClust
         harness.sleep(5).await;
         harness.create_bucket(BUCKET, 3).await;
         harness.put(KEYS).await;
-        test(&harness).await;
+        Box::pin(test(&harness)).await;
         world.shut_down();
         assert_eq!((world.panics(), harness.cluster.failures()), (Vec::new(), Vec::new()));
         harness.cluster.clear();
@@ -101,7 +104,12 @@ impl TestCluster {
         }
         let (topology, layout) = (self.node(1).topology.clone(), self.layout());
         let (members, transfers) = (topology.healing_report(&layout), topology.transfers(&layout));
-        panic!("timed out until {what}: {members:?}\n{:?}\n{:?}", transfers.await, layout.course());
+        let lists: Vec<_> = layout
+            .all_partitions()
+            .map(|it| [&*layout, layout.target()].map(|of| of.preference_list(it)))
+            .collect();
+        let state = (transfers.await, layout.course(), layout.absences(), lists);
+        panic!("timed out until {what}: {members:?}\n{state:?}");
     }
 
     fn node(&self, number: u8) -> Arc<Node> {
@@ -167,23 +175,40 @@ impl TestCluster {
     }
 
     async fn put(&self, numbers: Range<u32>) {
+        self.put_into(BUCKET, numbers).await;
+    }
+
+    fn named(&self, name: &str) -> Arc<BucketRecord> {
+        self.node(1).registry().bucket(name).unwrap()
+    }
+
+    async fn put_into(&self, name: &str, numbers: Range<u32>) {
         for number in numbers {
             let (catalog, mut body) = (self.node(1).catalog.clone(), ReadyBody::new(body(number)));
             let (bucket, object, always) =
-                (self.bucket(), NewObject::default(), WriteCondition::Always);
+                (self.named(name), NewObject::default(), WriteCondition::Always);
             catalog.put_object(&bucket, key(number), object, always, &mut body).await.unwrap();
         }
     }
 
     async fn get(&self, number: u32) -> Result<Vec<u8>, CatalogError> {
-        let reader = self.node(1).catalog.get_object(&self.bucket(), &key(number), None).await?;
+        self.get_from(BUCKET, number).await
+    }
+
+    async fn get_from(&self, name: &str, number: u32) -> Result<Vec<u8>, CatalogError> {
+        let reader = self.node(1).catalog.get_object(&self.named(name), &key(number), None).await?;
         let chunks: Vec<_> = reader.read(0..u64::MAX).try_collect().await?;
         Ok(chunks.concat())
     }
 
     async fn assert_readable(&self, numbers: Range<u32>) {
+        self.assert_readable_in(BUCKET, numbers).await;
+    }
+
+    async fn assert_readable_in(&self, name: &str, numbers: Range<u32>) {
         for number in numbers {
-            assert!(self.get(number).await.unwrap() == body(number), "{}", key(number));
+            let is_intact = self.get_from(name, number).await.map(|read| read == body(number));
+            assert!(matches!(is_intact, Ok(true)), "{name}/{}: {is_intact:?}", key(number));
         }
     }
 
@@ -385,6 +410,12 @@ fn member_stays_in_if_an_erasure_code_needs_it() {
 #[test]
 fn member_stays_in_if_it_holds_the_only_replica() {
     with_cluster(4, None, async |harness| {
+        // An earlier release cannot record that the bucket's rows wait for the member.
+        harness
+            .node(1)
+            .membership
+            .gossip()
+            .publish(facts::REVISION, facts::SCALING_REVISION.to_string());
         harness.create_bucket("single", 1).await;
         let layout = harness.layout();
         let holder = (2..=4).find(|it| layout.owned_by(id(*it), 1).count() > 0).unwrap();

@@ -86,8 +86,8 @@ static RANGES: LazyLock<IntGauge> = LazyLock::new(|| {
 static NARROW_BUCKETS: LazyLock<IntGauge> = LazyLock::new(|| {
     gauge(
         "quorate_layout_narrow_buckets",
-        "Number of buckets that have fewer metadata replicas than their erasure codes need, and \
-         that the cluster cannot widen.",
+        "Number of buckets that have fewer metadata replicas than their erasure codes need, \
+         including the buckets that are being widened.",
     )
 });
 static MOVING: LazyLock<IntGauge> = LazyLock::new(|| {

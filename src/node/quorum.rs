@@ -55,9 +55,14 @@ impl Node {
         let ability_of =
             |node| if stopped == Some(node) { NodeAbility::ReadOnly } else { ability(peers, node) };
         let uncounted = self.topology.uncounted(layout);
-// A healthy cluster need not visit its buckets.
-if uncounted.is_empty() && layout.absences().sole_holders.is_empty() && layout.members().iter().all(|member| ability_of(member.node) == NodeAbility::Up) { return QuorumAvailability::default(); }
-availability(layout, &self.quorum_requirements(layout), &ability_of, &uncounted)
+        // A healthy cluster need not visit its buckets.
+        if uncounted.is_empty()
+            && layout.absences().sole_holders.is_empty()
+            && layout.members().iter().all(|member| ability_of(member.node) == NodeAbility::Up)
+        {
+            return QuorumAvailability::default();
+        }
+        availability(layout, &self.quorum_requirements(layout), &ability_of, &uncounted)
     }
 
     /// Refreshes the list of joining and rebuilding replicas, which do not count toward quorums.

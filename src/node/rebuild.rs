@@ -106,7 +106,8 @@ fn has_lost_all_replicas(
         former.map(|assignment| assignment.node).filter(|it| !replica_set.is_owner(*it, n));
     replica_set.is_owner(node, n)
         && !replica_set.owners(n).iter().any(is_intact)
-        && former.all(|former| layout.course().lost.contains(&former)) && (n > 1 || layout.absences().sole_holders_of(partition).next().is_none())
+        && former.all(|former| layout.course().lost.contains(&former))
+        && (n > 1 || layout.absences().sole_holders_of(partition).next().is_none())
 }
 
 impl Node {
@@ -298,26 +299,32 @@ impl Node {
     }
 
     /// Records the loss of the rows with replication factor 1 that were waiting for this node to
-/// return. The rebuild must not end earlier, because their new replicas then merge this node.
-async fn record_lost_sole_copies(&self, layout: &Layout) -> Result<(), ReplicationError> {
-let node = self.coordinator.context().node;
-let is_awaited = |partition: &Partition| {
-let assignments = ReplicaAssignments::of(layout, *partition, 1);
-let is_only_source = matches!(assignments.before[..], [only] if only.node == node);
-layout.absences().is_sole_holder(*partition, node) || (is_only_source && assignments.seat(node).is_none() && layout.course().is_out(node))
-};
-let awaited: Vec<Partition> = layout.all_partitions().filter(is_awaited).collect();
-for partition in awaited { self.registry().record_lost_partition(layout, partition, |n| n == 1).await?; }
-Ok(())
-}
+    /// return. The rebuild must not end earlier, because their new replicas then merge this node.
+    async fn record_lost_sole_copies(&self, layout: &Layout) -> Result<(), ReplicationError> {
+        let node = self.coordinator.context().node;
+        let is_awaited = |partition: &Partition| {
+            let assignments = ReplicaAssignments::of(layout, *partition, 1);
+            let is_only_source = matches!(assignments.before[..], [only] if only.node == node);
+            layout.absences().is_sole_holder(*partition, node)
+                || (is_only_source
+                    && assignments.seat(node).is_none()
+                    && layout.course().is_out(node))
+        };
+        let awaited: Vec<Partition> = layout.all_partitions().filter(is_awaited).collect();
+        for partition in awaited {
+            self.registry().record_lost_partition(layout, partition, |n| n == 1).await?;
+        }
+        Ok(())
+    }
 
-async fn mark_restored_partitions(&self) -> Result<(), ReplicationError> {
+    async fn mark_restored_partitions(&self) -> Result<(), ReplicationError> {
         let Some(layout) = self.membership.holder().current() else { return Ok(()) };
         // The replication factors are unknown until the buckets are known.
         if self.registry().unready().is_some() {
             return Ok(());
         }
-        let synced = self.sync_buckets_with_sources(&layout).await; self.record_lost_sole_copies(&layout).await?;
+        let synced = self.sync_buckets_with_sources(&layout).await;
+        self.record_lost_sole_copies(&layout).await?;
         let replication_factors = self.replication_factors();
         let replicated_partitions = self.replicated_partitions(&layout, &replication_factors);
         let rebuild_state = &self.coordinator.replica().standings().rebuilt;

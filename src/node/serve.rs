@@ -185,6 +185,7 @@ impl RunningNode {
         .await
         .context("cannot start the node")?;
         start_background_work(&config, &node)?;
+        node.topology.set_rebuild_after(extras.extensions.repair.rebuild_after);
         let admin_backend =
             admin_backend(&config, &node, secrets, Discovery::start(&config, &node, &gossip))?;
         let logs = RequestLogs::start(&config, &node).await?;

@@ -102,9 +102,7 @@ impl Node {
             let (left, own) =
                 (self.topology.partitions_left(&layout), self.topology.own_progress(&layout));
             metrics::update_rebalance(layout.version().0, left, &own);
-            let buckets = self.registry().buckets();
-            let narrow = buckets.iter().filter_map(|it| self.narrow_metadata(&layout, it));
-            metrics::update_ranges(&layout, narrow.count());
+            metrics::update_ranges(&layout, self.narrow_buckets(&layout).len());
         }
     }
 }

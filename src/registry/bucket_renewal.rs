@@ -2,13 +2,13 @@
 
 use quorate_base::types::BucketId;
 
-use super::shards::new_bucket_id;
 use super::error::RegistryError;
 use super::records::BucketRecord;
 use super::replicated_tables::Propagation;
 use super::rows::BucketRow;
 use super::service::Registry;
 use super::settings::SiteAccess;
+use super::shards::new_bucket_id;
 
 impl Registry {
     /// Gives a bucket that this site does not store a new ID, and returns that ID. The former ID

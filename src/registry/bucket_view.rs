@@ -17,12 +17,15 @@ use super::shards::partitions_of_bucket;
 impl Registry {
     /// Returns whether the cache has every bucket change that was committed before `time`.
     async fn knows_buckets_until(&self, time: HybridTime) -> bool {
-        self.freshness.is_fresh_as_of(time) && self.are_buckets_decided().await }
+        self.freshness.is_fresh_as_of(time) && self.are_buckets_decided().await
+    }
 
-/// Returns whether the cache reflects all local bucket rows. A voter may have passed on a
-/// committed change as a value that it had only accepted.
-#[doc(hidden)]
-pub async fn are_buckets_decided(&self) -> bool { self.table_summary(TableId::Buckets).await.is_ok_and(|it| it.undecided.is_empty()) }
+    /// Returns whether the cache reflects all local bucket rows. A voter may have passed on a
+    /// committed change as a value that it had only accepted.
+    #[doc(hidden)]
+    pub async fn are_buckets_decided(&self) -> bool {
+        self.table_summary(TableId::Buckets).await.is_ok_and(|it| it.undecided.is_empty())
+    }
 }
 
 #[async_trait]

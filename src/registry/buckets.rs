@@ -12,7 +12,6 @@ use quorate_cluster::tables::{
     Level, NodeContext, Outcome, TableId, VOTER_SYNC_AGE_MAX, Version, max_registry_staleness,
 };
 
-use super::shards::new_bucket_id;
 use super::changes::RegistryRequest;
 use super::error::RegistryError;
 use super::lock_rule::{LockRule, ObjectLocking};
@@ -23,6 +22,7 @@ use super::replicated_tables::{MissedMembers, Propagation};
 use super::rows::{BucketRow, BucketState};
 use super::service::Registry;
 use super::settings::{BucketSettings, Ownership, Placement, PublicAccessBlock};
+use super::shards::new_bucket_id;
 use super::subscriptions::check_subscriptions;
 
 /// Default replication factor of a bucket.

@@ -147,12 +147,13 @@ impl Registry {
     /// Fails unless every member confirms that it holds no hinted rows. Such rows may belong to the
     /// bucket, and a scan of the replicas would not see them.
     pub(super) async fn require_no_hints(&self) -> Result<(), RegistryError> {
-        let layout = self.coordinator.layout()?; for member in layout.members() {
+        let layout = self.coordinator.layout()?;
+        for member in layout.members() {
             let hints = self.coordinator.kept_by(member.node).await;
             let has_no_hints =
                 hints.is_some_and(|hints| hints.values().all(|stats| stats.rows == 0));
             // The rows of a member that is written off are as invisible as hints.
-if !has_no_hints || layout.absences().written_off.contains(&member.node) {
+            if !has_no_hints || layout.absences().written_off.contains(&member.node) {
                 return Err(RegistryError::Unavailable {
                     outcome: Outcome::None,
                     reason: format!(

@@ -22,8 +22,8 @@ fn shard_routing(bucket: BucketId, shard: u16) -> Bytes {
 /// Turns random bytes into the ID of a bucket with replication factor `n`. The first byte keeps the
 /// bucket out of the shared ranges unless it has their replication factor.
 pub(super) fn new_bucket_id(mut random: [u8; 16], n: u8) -> BucketId {
-random[0] = if n == SHARED_FACTOR { random[0] % UNSHARED_PREFIX } else { UNSHARED_PREFIX };
-BucketId::from_bytes(random)
+    random[0] = if n == SHARED_FACTOR { random[0] % UNSHARED_PREFIX } else { UNSHARED_PREFIX };
+    BucketId::from_bytes(random)
 }
 
 /// Returns the bucket that a routing key belongs to.

@@ -122,8 +122,11 @@ impl Topology {
             return Ok(false);
         }
         if let Some(since) = since {
-            let is_lost = |n| self.were_all_abandoned(layout, &ReplicaAssignments::of(layout, partition, n));
-if replication_factors.iter().any(|n| is_lost(*n)) { self.registry.record_lost_partition(layout, partition, is_lost).await?; }
+            let is_lost =
+                |n| self.were_all_abandoned(layout, &ReplicaAssignments::of(layout, partition, n));
+            if replication_factors.iter().any(|n| is_lost(*n)) {
+                self.registry.record_lost_partition(layout, partition, is_lost).await?;
+            }
             probe::crash_point("previous replicas merged, catch-up not recorded");
             local_assignments.note(partition, since).await?;
             probe::crash_point("catch-up recorded but not reported");

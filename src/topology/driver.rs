@@ -66,10 +66,12 @@ impl Topology {
     /// Proposes the next step. Returns false if no step is possible now.
     async fn step(&self, layout: &Layout) -> Result<bool, TopologyError> {
         let responses = self.query_members(layout).await;
-        if let Some(next) = self.with_updated_sole_holders(layout, |node| responses.contains_key(&node))? {
-return Box::pin(self.propose(layout, next)).await.map(|_| true);
-}
-let length_min = self.list_length_min(layout, &responses);
+        if let Some(next) =
+            self.with_updated_sole_holders(layout, |node| responses.contains_key(&node))?
+        {
+            return Box::pin(self.propose(layout, next)).await.map(|_| true);
+        }
+        let length_min = self.list_length_min(layout, &responses);
         let reports =
             responses.into_iter().filter_map(|(node, response)| Some((node, response.progress?)));
         let reports: BTreeMap<NodeId, MoveProgress> = reports.collect();

@@ -92,7 +92,10 @@ impl Topology {
     pub(super) fn partitions_to_hand_off(&self, layout: &Layout) -> Vec<(Partition, Epoch)> {
         let me = self.me();
         let reassignments = layout.course().shifts.iter();
-        let left = reassignments.filter(|(partition, reassignment)| { reassignment.leaving.contains(&me) && reassignment.before.is_empty() && !layout.absences().is_sole_holder(**partition, me)
+        let left = reassignments.filter(|(partition, reassignment)| {
+            reassignment.leaving.contains(&me)
+                && reassignment.before.is_empty()
+                && !layout.absences().is_sole_holder(**partition, me)
         });
         left.map(|(partition, reassignment)| (*partition, reassignment.epoch)).collect()
     }
@@ -140,9 +143,14 @@ impl Topology {
     /// time at which this node first saw `layout`.
     async fn sweep(&self, layout: &Layout, since: Monotonic) -> Result<bool, ReplicationError> {
         let now = self.coordinator.context().clock.monotonic();
-        if layout.absences().sole_holders.iter().any(|(_, holder)| *holder == self.me()) { return Ok(false); }
-if self.is_written_off(layout) { return Ok(self.remove_non_owned_rows(layout).await? && Box::pin(self.end_write_off()).await.is_ok()); }
-let swept = self.state.lock().swept;
+        if layout.absences().sole_holders.iter().any(|(_, holder)| *holder == self.me()) {
+            return Ok(false);
+        }
+        if self.is_written_off(layout) {
+            return Ok(self.remove_non_owned_rows(layout).await?
+                && Box::pin(self.end_write_off()).await.is_ok());
+        }
+        let swept = self.state.lock().swept;
         let is_leaving = !self.is_swept(layout, None);
         if layout.member(self.me()).is_none() || (is_rebalancing(layout) && !is_leaving) {
             return Ok(true);
@@ -154,15 +162,21 @@ let swept = self.state.lock().swept;
         if is_leaving && layout.all_partitions().any(|it| self.is_replica(layout, it)) {
             return Ok(false);
         }
-        if !is_leaving && now.since(since) < LATE_WRITE_GRACE_PERIOD { return Ok(false); }
-let is_swept = self.remove_non_owned_rows(layout).await?;
-if is_swept { self.state.lock().swept = Some(CompletedSweep { plan: last_plan(layout), at: now }); }
-Ok(is_swept)
-}
+        if !is_leaving && now.since(since) < LATE_WRITE_GRACE_PERIOD {
+            return Ok(false);
+        }
+        let is_swept = self.remove_non_owned_rows(layout).await?;
+        if is_swept {
+            self.state.lock().swept = Some(CompletedSweep { plan: last_plan(layout), at: now });
+        }
+        Ok(is_swept)
+    }
 
-/// Hands off the non-owned rows of all partitions. Returns whether none remain.
-async fn remove_non_owned_rows(&self, layout: &Layout) -> Result<bool, ReplicationError> {
-if self.repair.progress().paused { return Ok(false); }
+    /// Hands off the non-owned rows of all partitions. Returns whether none remain.
+    async fn remove_non_owned_rows(&self, layout: &Layout) -> Result<bool, ReplicationError> {
+        if self.repair.progress().paused {
+            return Ok(false);
+        }
         // Wait for in-flight copies, which may still deliver rows for an earlier plan.
         drop(self.copying.write().await);
         if self.hand_off_all(layout).await? > 0 {
@@ -189,7 +203,7 @@ if self.repair.progress().paused { return Ok(false); }
     /// Returns whether this node is a replica of the partition in the current or the target layout.
     fn is_current_or_future_replica(&self, layout: &Layout, partition: Partition) -> bool {
         // A node that is written off must not carry any row into its next assignment.
-let target = layout.course().goal.as_deref().filter(|_| !self.is_written_off(layout));
+        let target = layout.course().goal.as_deref().filter(|_| !self.is_written_off(layout));
         self.is_replica(layout, partition)
             || target.is_some_and(|target| self.is_replica(target, partition))
     }

@@ -51,12 +51,13 @@ mod uncounted;
 mod widening;
 
 pub use doubling::DOUBLING_COMMAND;
-pub use healing::{DEFAULT_REBUILD_AFTER, HealingMember, HealingReport, HealingSettings, MAINTENANCE_MAX};
+pub use healing::{
+    DEFAULT_REBUILD_AFTER, HealingMember, HealingReport, HealingSettings, MAINTENANCE_MAX,
+};
 pub use plan::{DangerPolicy, StageRequest, StagedChange};
 pub use proposal::TopologyError;
 pub use quorate_base::reconfiguration::Reencoder;
 pub use range_planner::{RANGE_PLAN_DESCRIPTION, is_range_plan};
-pub use widening::{WIDENING_RANGES_MAX, metadata_replicas_wanted, own_shards, unsplit_shards, uses_shared_ranges};
 pub use record::LayoutRow;
 pub use report::{
     CommitInfo, LayoutInfo, MemberInfo, MemberPlan, NodeTransfer, PlanProgress, PlanReport,
@@ -65,3 +66,6 @@ pub use report::{
 pub use service::{TOPOLOGY_SERVICE, Topology};
 pub use splitter::DEFAULT_SPLIT_SIZE;
 pub use uncounted::UncountedReplicas;
+pub use widening::{
+    WIDENING_RANGES_MAX, metadata_replicas_wanted, own_shards, unsplit_shards, uses_shared_ranges,
+};

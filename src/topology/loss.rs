@@ -99,16 +99,20 @@ impl UnavailableNodes<'_> {
     }
 
     fn severity(&self, layout: &Layout, partition: Partition, scheme: Scheme) -> Option<Severity> {
-if matches!(scheme, Scheme::Replicas { n: 1, .. } | Scheme::Ranges { n: 1, .. }) && layout.absences().sole_holders_of(partition).any(|it| self.abandoned.contains(&it)) { return Some(Severity::Everything); }
-let replica_set = ReplicaSet::of(layout, partition);
+        if matches!(scheme, Scheme::Replicas { n: 1, .. } | Scheme::Ranges { n: 1, .. })
+            && layout.absences().sole_holders_of(partition).any(|it| self.abandoned.contains(&it))
+        {
+            return Some(Severity::Everything);
+        }
+        let replica_set = ReplicaSet::of(layout, partition);
         let replicas: BTreeSet<NodeId> =
             replica_set.owners(scheme.width()).iter().copied().collect();
         let current = scheme.severity(replicas.len(), self.count_among(&replicas));
         // The layout does not record the former partitions of a member that is written off.
-let written_off = self.abandoned.intersection(&layout.absences().written_off).count();
-let is_unfetched = matches!(scheme, Scheme::Replicas { level, .. } if level.is_sloppy() && level.writes(replicas.len()) <= written_off);
-let current = current.max(is_unfetched.then_some(Severity::RecentWrites));
-let Some(reassignment) = layout.shift(partition) else { return current };
+        let written_off = self.abandoned.intersection(&layout.absences().written_off).count();
+        let is_unfetched = matches!(scheme, Scheme::Replicas { level, .. } if level.is_sloppy() && level.writes(replicas.len()) <= written_off);
+        let current = current.max(is_unfetched.then_some(Severity::RecentWrites));
+        let Some(reassignment) = layout.shift(partition) else { return current };
         // During a reassignment, former replicas may store rows and bytes that the current replicas
         // have not fetched yet.
         let former = reassignment
@@ -143,7 +147,8 @@ let Some(reassignment) = layout.shift(partition) else { return current };
             let is_affected =
                 replica_set.owners(scheme.width()).iter().any(|it| self.abandoned.contains(it));
             if !is_affected
-                && self.abandoned.is_disjoint(&layout.absences().written_off) && layout.shift(partition).is_none_or(|reassignment| reassignment.is_over())
+                && self.abandoned.is_disjoint(&layout.absences().written_off)
+                && layout.shift(partition).is_none_or(|reassignment| reassignment.is_over())
             {
                 continue;
             }
@@ -168,7 +173,9 @@ let Some(reassignment) = layout.shift(partition) else { return current };
         let mut by_scheme: BTreeMap<Scheme, Vec<&str>> = BTreeMap::new();
         // For each kind of loss in ranges, the affected buckets and the number of ranges.
         let mut in_ranges: BTreeMap<(Scheme, Severity), (Vec<&str>, usize)> = BTreeMap::new();
-        let mut at_risk = BTreeMap::new(); for bucket in buckets { if let Some((scheme, severity, count)) = self.range_loss(layout, bucket, &mut at_risk) {
+        let mut at_risk = BTreeMap::new();
+        for bucket in buckets {
+            if let Some((scheme, severity, count)) = self.range_loss(layout, bucket, &mut at_risk) {
                 let (buckets, ranges) = in_ranges.entry((scheme, severity)).or_default();
                 buckets.push(bucket.name.as_str());
                 *ranges += count;
@@ -193,14 +200,21 @@ let Some(reassignment) = layout.shift(partition) else { return current };
 
     /// Returns the worst loss among a bucket's ranges, and the number of ranges that would suffer it.
     /// `at_risk` caches whether a scheme loses anything in any range.
-fn range_loss(
+    fn range_loss(
         &self,
         layout: &Layout,
-        bucket: &BucketRecord, at_risk: &mut BTreeMap<Scheme, bool>,
+        bucket: &BucketRecord,
+        at_risk: &mut BTreeMap<Scheme, bool>,
     ) -> Option<(Scheme, Severity, usize)> {
         let Some(&Scheme::Replicas { n, level }) = Scheme::of(bucket).first() else { return None };
-        let scheme = Scheme::Ranges { n, level }; let ranges = layout.splits().ranges().map(|range| range.partition);
-if !*at_risk.entry(scheme).or_insert_with(|| self.worst_among(layout, ranges, scheme).is_some()) { return None; }
+        let scheme = Scheme::Ranges { n, level };
+        let ranges = layout.splits().ranges().map(|range| range.partition);
+        if !*at_risk
+            .entry(scheme)
+            .or_insert_with(|| self.worst_among(layout, ranges, scheme).is_some())
+        {
+            return None;
+        }
         let index = shards(bucket).into_iter().flat_map(|it| layout.partitions_of_shard(&it));
         let (severity, count) =
             self.worst_among(layout, index.filter(|it| it.is_range()), scheme)?;

@@ -53,8 +53,10 @@ impl Topology {
         let next = NextStep::called(&self.layout_changed[1]);
         let _copying = self.copying.read().await;
         let Ok(layout) = self.coordinator.layout() else { return next.within(IDLE_INTERVAL) };
-        let wanted: BTreeMap<Partition, Option<NodeId>> =
-            self.partitions_to_precopy(&layout).filter(|(it, _)| self.may_copy(&layout, *it)).collect();
+        let wanted: BTreeMap<Partition, Option<NodeId>> = self
+            .partitions_to_precopy(&layout)
+            .filter(|(it, _)| self.may_copy(&layout, *it))
+            .collect();
         self.state.lock().precopied.retain(|partition, _| wanted.contains_key(partition));
         self.state.lock().copied_once.retain(|partition| wanted.contains_key(partition));
         if wanted.is_empty() || self.repair.progress().paused {
@@ -73,14 +75,14 @@ impl Topology {
         let mut due: Vec<(Partition, Option<NodeId>)> = due.collect();
         let order = RepairOrder::of(&layout, |node| self.is_up(node));
         // Widening copies few bytes, and must not wait for the bodies that a plan moves.
-let widens = |partition| {
-let replicas = |layout: &Layout| layout.range(partition).map(|range| range.replicas);
-replicas(layout.target()) > replicas(&layout)
-};
-due.sort_by_cached_key(|(it, _)| {
-let is_first = !self.state.lock().precopied.contains_key(it);
-Reverse((is_first && widens(*it), order.urgency(*it)))
-});
+        let widens = |partition| {
+            let replicas = |layout: &Layout| layout.range(partition).map(|range| range.replicas);
+            replicas(layout.target()) > replicas(&layout)
+        };
+        due.sort_by_cached_key(|(it, _)| {
+            let is_first = !self.state.lock().precopied.contains_key(it);
+            Reverse((is_first && widens(*it), order.urgency(*it)))
+        });
         for batch in due.chunks(CONCURRENT_COPIES) {
             let passes =
                 batch.iter().map(|(partition, from)| self.precopy_partition(*partition, *from));
@@ -97,12 +99,12 @@ Reverse((is_first && widens(*it), order.urgency(*it)))
     }
 
     /// Returns false while this node has rows from before it was marked out that must be dealt with
-/// first.
-fn may_copy(&self, layout: &Layout, partition: Partition) -> bool {
-!self.is_written_off(layout) && !layout.absences().is_sole_holder(partition, self.me())
-}
+    /// first.
+    fn may_copy(&self, layout: &Layout, partition: Partition) -> bool {
+        !self.is_written_off(layout) && !layout.absences().is_sole_holder(partition, self.me())
+    }
 
-fn record_precopy(
+    fn record_precopy(
         &self,
         partition: Partition,
         result: Result<PrecopyResult, ReplicationError>,
@@ -137,8 +139,10 @@ fn record_precopy(
                     (ReplicaSet::of(layout, partition), ReplicaSet::of(target, partition));
                 let gains = |n: &&usize| future.is_owner(me, **n) && !current.is_owner(me, **n);
                 // Rows whose replicas were all abandoned or are out have no source.
-let course = layout.course();
-let is_available = |node: &&NodeId| { self.is_up(**node) || !(course.lost.contains(node) || course.is_out(**node)) };
+                let course = layout.course();
+                let is_available = |node: &&NodeId| {
+                    self.is_up(**node) || !(course.lost.contains(node) || course.is_out(**node))
+                };
                 let available =
                     |n: &usize| current.owners(*n).iter().filter(is_available).copied().collect();
                 let mut available =
@@ -165,7 +169,7 @@ let is_available = |node: &&NodeId| { self.is_up(**node) || !(course.lost.contai
         from: Option<NodeId>,
     ) -> Result<PrecopyResult, ReplicationError> {
         // The rows are lost, or a sole holder delivers them later.
-// Waiting for a source would block the plan and these
+        // Waiting for a source would block the plan and these
         // keys forever.
         let Some(from) = from else { return Ok(PrecopyResult::Complete) };
         let waiting_for_bytes =

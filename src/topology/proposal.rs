@@ -108,12 +108,16 @@ impl Topology {
         next: LayoutDraft,
     ) -> Result<Arc<Layout>, TopologyError> {
         let next = layout.succeeded(next).map_err(|error| self.invalid_layout(&error))?;
-self.propose(layout, next).await
-}
+        self.propose(layout, next).await
+    }
 
-/// Works like [`Topology::propose_layout`] for a successor that is already built.
-pub(super) async fn propose(&self, layout: &Layout, next: Layout) -> Result<Arc<Layout>, TopologyError> {
-let next = Arc::new(next);
+    /// Works like [`Topology::propose_layout`] for a successor that is already built.
+    pub(super) async fn propose(
+        &self,
+        layout: &Layout,
+        next: Layout,
+    ) -> Result<Arc<Layout>, TopologyError> {
+        let next = Arc::new(next);
         let encoded =
             encode_format(&*next).map_err(|error| TopologyError::Refused(error.to_string()))?;
         // The local voter would accept a larger layout, which no later round could send to the others.

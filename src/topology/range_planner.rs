@@ -13,18 +13,18 @@
 
 use std::time::Duration;
 
-use quorate_base::types::NodeId;
 use futures_util::FutureExt;
+use quorate_base::types::NodeId;
 
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, probe};
 use quorate_base::ring::{
     CommittedPlan, Layout, LayoutDraft, LayoutVersion, Rebalance, ShardRange, Splits,
 };
 
-use super::widening::{Widening, default_sharing_threshold};
 use super::plan::HISTORY_MAX;
 use super::proposal::TopologyError;
 use super::service::Topology;
+use super::widening::{Widening, default_sharing_threshold};
 
 /// The description of the planner's plans in the layout history.
 pub const RANGE_PLAN_DESCRIPTION: &str = "place index ranges (automatic)";
@@ -48,20 +48,20 @@ fn is_range_entry(plan: &CommittedPlan) -> bool {
 /// The state of the planner between checks.
 #[derive(Default)]
 struct PlannerState {
-/// The time at which the planner last had to leave ranges out of a placement.
-deferred: Option<Monotonic>,
-/// The layout version, the count of bucket changes and the sharing threshold for which no
-/// bucket needed a change.
-satisfied: Option<(LayoutVersion, u64, usize)>,
+    /// The time at which the planner last had to leave ranges out of a placement.
+    deferred: Option<Monotonic>,
+    /// The layout version, the count of bucket changes and the sharing threshold for which no
+    /// bucket needed a change.
+    satisfied: Option<(LayoutVersion, u64, usize)>,
 }
 
 /// Returns whether the running plan leaves a range with fewer replicas than it could have.
 fn has_narrow_target(layout: &Layout) -> bool {
-let (target, nodes) = (layout.target(), layout.target().storage_nodes());
-target.splits().shards.iter().any(|shard| {
-let wanted = usize::from(shard.wanted_replicas).min(nodes);
-shard.ranges.iter().any(|range| usize::from(range.replicas) < wanted)
-})
+    let (target, nodes) = (layout.target(), layout.target().storage_nodes());
+    target.splits().shards.iter().any(|shard| {
+        let wanted = usize::from(shard.wanted_replicas).min(nodes);
+        shard.ranges.iter().any(|range| usize::from(range.replicas) < wanted)
+    })
 }
 
 impl Topology {
@@ -69,38 +69,49 @@ impl Topology {
         let step: Step<(Self, PlannerState)> = |(topology, state)| {
             async move {
                 Some(match topology.plan_ranges(state).await {
-// A running plan changes the layout many times per second.
-Err(TopologyError::Overtaken) => NextStep::after(INTERVAL / 20),
-result => NextStep::after(INTERVAL).with_error_of(&result),
-})
+                    // A running plan changes the layout many times per second.
+                    Err(TopologyError::Overtaken) => NextStep::after(INTERVAL / 20),
+                    result => NextStep::after(INTERVAL).with_error_of(&result),
+                })
             }
             .boxed()
         };
-        Worker::new("range planner", NextStep::after(INTERVAL), (self.clone(), <_>::default()), step)
+        Worker::new(
+            "range planner",
+            NextStep::after(INTERVAL),
+            (self.clone(), <_>::default()),
+            step,
+        )
     }
 
     /// Sets the number of widened shards beyond which buckets share ranges, so that a test can
-/// share them with few buckets.
-#[doc(hidden)]
-pub fn set_sharing_threshold(&self, shards: usize) { self.state.lock().sharing_threshold = Some(shards); }
+    /// share them with few buckets.
+    #[doc(hidden)]
+    pub fn set_sharing_threshold(&self, shards: usize) {
+        self.state.lock().sharing_threshold = Some(shards);
+    }
 
-fn can_gain_replicas(&self, node: NodeId) -> bool { self.is_up(node) && self.takes_writes(node) }
+    fn can_gain_replicas(&self, node: NodeId) -> bool {
+        self.is_up(node) && self.takes_writes(node)
+    }
 
-async fn plan_ranges(&self, state: &mut PlannerState) -> Result<(), TopologyError> {
-let Some(layout) = self.layout_for_splits() else { return Ok(()) };
-if self.driving_member(&layout) != Some(self.me()) { return Ok(()); }
-Box::pin(self.set_wanted_replicas(&layout, state)).await?;
-let (layout, deferred) = (self.layout()?, &mut state.deferred);
+    async fn plan_ranges(&self, state: &mut PlannerState) -> Result<(), TopologyError> {
+        let Some(layout) = self.layout_for_splits() else { return Ok(()) };
+        if self.driving_member(&layout) != Some(self.me()) {
+            return Ok(());
+        }
+        Box::pin(self.set_wanted_replicas(&layout, state)).await?;
+        let (layout, deferred) = (self.layout()?, &mut state.deferred);
         let now = self.coordinator.context().clock.monotonic();
         let is_due = deferred.is_none_or(|since| now.since(since) >= RETRY_DELAY);
         if layout.course().goal.is_some() {
-if is_due && has_narrow_target(&layout) {
-Box::pin(self.propose_with_target(&layout, layout.successor())).await?;
-*deferred = Some(now);
-}
-return Ok(());
-}
-if !layout.splits().needs_placement || !is_due || self.repair.progress().paused {
+            if is_due && has_narrow_target(&layout) {
+                Box::pin(self.propose_with_target(&layout, layout.successor())).await?;
+                *deferred = Some(now);
+            }
+            return Ok(());
+        }
+        if !layout.splits().needs_placement || !is_due || self.repair.progress().paused {
             return Ok(());
         }
         let placed = self.feasible_placement(&layout);
@@ -116,36 +127,58 @@ if !layout.splits().needs_placement || !is_due || self.repair.progress().paused 
         self.propose_layout(&layout, next).await.map(drop)
     }
 
-/// Creates the ranges that the buckets need, and records how many replicas each is to get.
-async fn set_wanted_replicas(&self, layout: &Layout, state: &mut PlannerState) -> Result<(), TopologyError> {
-let configured = self.state.lock().sharing_threshold;
-let threshold = match self.is_upgraded() { true => configured.unwrap_or_else(|| default_sharing_threshold(layout)), false => usize::MAX };
-let inputs = Some((layout.version(), self.registry.bucket_changes(), threshold));
-if state.satisfied == inputs { return Ok(()); }
-let widening = Widening::of(layout, &self.registry.buckets(), threshold);
-if widening.is_empty() { state.satisfied = inputs; return Ok(()); }
-// An earlier release may have created a bucket that must leave the ring partition first.
-let may_share = !widening.to_share.is_empty() && self.knows_all_buckets(layout).await;
-let layout = self.layout()?;
-let mut widening = Widening::of(&layout, &self.registry.buckets(), threshold);
-widening.to_share.retain(|_| may_share);
-if let Some(next) = widening.apply(&layout, self.layout_nonce()) {
-self.propose_with_target(&layout, next).await?;
-probe::sometimes("a bucket gets another number of metadata replicas");
-state.deferred = None;
-}
-Ok(())
-}
+    /// Creates the ranges that the buckets need, and records how many replicas each is to get.
+    async fn set_wanted_replicas(
+        &self,
+        layout: &Layout,
+        state: &mut PlannerState,
+    ) -> Result<(), TopologyError> {
+        let configured = self.state.lock().sharing_threshold;
+        let threshold = match self.is_upgraded() {
+            true => configured.unwrap_or_else(|| default_sharing_threshold(layout)),
+            false => usize::MAX,
+        };
+        let inputs = Some((layout.version(), self.registry.bucket_changes(), threshold));
+        if state.satisfied == inputs {
+            return Ok(());
+        }
+        let widening = Widening::of(layout, &self.registry.buckets(), threshold);
+        if widening.is_empty() {
+            state.satisfied = inputs;
+            return Ok(());
+        }
+        // An earlier release may have created a bucket that must leave the ring partition first.
+        let may_share = !widening.to_share.is_empty() && self.knows_all_buckets(layout).await;
+        let layout = self.layout()?;
+        let mut widening = Widening::of(&layout, &self.registry.buckets(), threshold);
+        widening.to_share.retain(|_| may_share);
+        if let Some(next) = widening.apply(&layout, self.layout_nonce()) {
+            self.propose_with_target(&layout, next).await?;
+            probe::sometimes("a bucket gets another number of metadata replicas");
+            state.deferred = None;
+        }
+        Ok(())
+    }
 
-/// Proposes `next` after extending the target of a running plan to its ranges, unless no range
-/// and no target would change.
-async fn propose_with_target(&self, layout: &Layout, mut next: LayoutDraft) -> Result<(), TopologyError> {
-if let Some(goal) = &mut next.course.goal {
-let target = layout.target_with(&next.course.splits, |node| self.can_gain_replicas(node))?;
-if next.course.splits == *layout.splits() && target.splits().shards == goal.splits().shards { return Ok(()); }
-**goal = target;
-}
-self.propose_layout(layout, next).await.map(drop)
+    /// Proposes `next` after extending the target of a running plan to its ranges, unless no range
+    /// and no target would change.
+    async fn propose_with_target(
+        &self,
+        layout: &Layout,
+        mut next: LayoutDraft,
+    ) -> Result<(), TopologyError> {
+        if let Some(goal) = &mut next.course.goal {
+            let target =
+                layout.target_with(&next.course.splits, |node| self.can_gain_replicas(node))?;
+            if next.course.splits == *layout.splits()
+                && target.splits().shards == goal.splits().shards
+            {
+                return Ok(());
+            }
+            **goal = target;
+            next.course.splits.needs_placement = true;
+        }
+        self.propose_layout(layout, next).await.map(drop)
     }
 
     /// Places the ranges, but leaves those unchanged that keep their replicas or that involve an

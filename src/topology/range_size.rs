@@ -34,8 +34,8 @@ pub(super) fn estimate(meta: &dyn MetaStore, segment: &ShardSegment) -> u64 {
 
 /// Works like [`estimate`] for all shards of a home.
 pub(super) fn estimate_home(meta: &dyn MetaStore, home: Partition) -> u64 {
-let range = KeyRange::prefix(home.to_be_bytes());
-MEASURED.iter().map(|(family, _)| meta.approximate_bytes(*family, &range)).sum()
+    let range = KeyRange::prefix(home.to_be_bytes());
+    MEASURED.iter().map(|(family, _)| meta.approximate_bytes(*family, &range)).sum()
 }
 
 /// Returns whether this node stores no row of a segment, not even a tombstone.

@@ -9,11 +9,11 @@ use quorate_cluster::membership::{PeerState, facts};
 use quorate_cluster::tables::ReplicaSet;
 use quorate_registry::bucket_of;
 
-use super::widening::{metadata_replicas_wanted, uses_shared_ranges};
 use super::loss::{UnavailableNodes, bucket_list};
 use super::plan::has_startup_facts;
 use super::proposal::TopologyError;
 use super::service::{DEFAULT_REPLICATION_FACTOR, Topology};
+use super::widening::{metadata_replicas_wanted, uses_shared_ranges};
 
 /// A node is overloaded if it holds this multiple of the partitions that its capacity justifies.
 const OVERLOAD_FACTOR: f64 = 1.25;
@@ -54,8 +54,11 @@ impl Topology {
         let has_earlier_member = self.membership.gossip().peers().iter().any(|peer| {
             layout.member(peer.node).is_some() && has_startup_facts(peer) && is_earlier(peer)
         });
-        let lacks_layout_features = facts::revision(&newcomer.facts) < facts::LARGE_NODE_REVISION && !(layout.absences().is_empty() && course.splits.shared().is_empty());
-if lacks_layout_features || (is_earlier(newcomer) && (has_newer_layout || !has_earlier_member)) {
+        let lacks_layout_features = facts::revision(&newcomer.facts) < facts::LARGE_NODE_REVISION
+            && !(layout.absences().is_empty() && course.splits.shared().is_empty());
+        if lacks_layout_features
+            || (is_earlier(newcomer) && (has_newer_layout || !has_earlier_member))
+        {
             return Err(TopologyError::Refused(format!(
                 "{} runs a release that cannot read this cluster's data; upgrade it first",
                 self.name(newcomer.node)
@@ -89,12 +92,14 @@ if lacks_layout_features || (is_earlier(newcomer) && (has_newer_layout || !has_e
         });
         let buckets = narrowed.filter_map(|it| self.registry.bucket_by_id(bucket_of(&it.routing)?));
         let mut names: BTreeSet<String> = buckets.map(|bucket| bucket.name.to_string()).collect();
-let mut shared = layout.splits().shared().iter().flat_map(|shard| &shard.ranges);
-if shared.any(|range| usize::from(range.replicas) > nodes) {
-let mut buckets = self.registry.buckets();
-buckets.retain(|it| uses_shared_ranges(layout, it) && usize::from(metadata_replicas_wanted(it)) > nodes);
-names.extend(buckets.iter().map(|bucket| bucket.name.to_string()));
-}
+        let mut shared = layout.splits().shared().iter().flat_map(|shard| &shard.ranges);
+        if shared.any(|range| usize::from(range.replicas) > nodes) {
+            let mut buckets = self.registry.buckets();
+            buckets.retain(|it| {
+                uses_shared_ranges(layout, it) && usize::from(metadata_replicas_wanted(it)) > nodes
+            });
+            names.extend(buckets.iter().map(|bucket| bucket.name.to_string()));
+        }
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         (!names.is_empty()).then(|| {
             format!(

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use quorate_base::consensus::majority;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use quorate_base::consensus::majority;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, RwLock};
 
@@ -99,8 +99,8 @@ pub(super) struct RebalanceState {
     /// The time at which each unfinished join was first seen.
     pub(super) joining_since: BTreeMap<(Partition, Epoch), quorate_base::env::Monotonic>,
     /// The number of shards beyond which buckets share ranges, if it is not the default.
-pub(super) sharing_threshold: Option<usize>,
-/// The responses to the last survey of uncounted replicas.
+    pub(super) sharing_threshold: Option<usize>,
+    /// The responses to the last survey of uncounted replicas.
     pub(super) uncounted: UncountedReplicas,
     /// The current layout version, and when it was first seen.
     pub(super) last_step: Option<(LayoutVersion, quorate_base::env::Monotonic)>,
@@ -184,20 +184,28 @@ impl Topology {
     }
 
     /// Returns whether every member can decode shared ranges and the state of absent members.
-pub(super) fn is_upgraded(&self) -> bool { matches!(self.coordinator.member_below(facts::LARGE_NODE_REVISION), Ok(None)) }
+    pub(super) fn is_upgraded(&self) -> bool {
+        matches!(self.coordinator.member_below(facts::LARGE_NODE_REVISION), Ok(None))
+    }
 
-/// Synchronizes the registry with a majority of the metadata voters. Returns whether this node
-/// then knows every bucket that was created before the call.
-pub(super) async fn knows_all_buckets(&self, layout: &Layout) -> bool {
-let voters = layout.deciders().nodes;
-let mut missing = majority(voters.len());
-for voter in voters {
-if missing > 0 && self.is_up(voter) && (voter == self.me() || Box::pin(self.registry.agrees_with(voter)).await.unwrap_or(false)) { missing -= 1; }
-}
-missing == 0 && self.registry.are_buckets_decided().await
-}
+    /// Synchronizes the registry with a majority of the metadata voters. Returns whether this node
+    /// then knows every bucket that was created before the call.
+    pub(super) async fn knows_all_buckets(&self, layout: &Layout) -> bool {
+        let voters = layout.deciders().nodes;
+        let mut missing = majority(voters.len());
+        for voter in voters {
+            if missing > 0
+                && self.is_up(voter)
+                && (voter == self.me()
+                    || Box::pin(self.registry.agrees_with(voter)).await.unwrap_or(false))
+            {
+                missing -= 1;
+            }
+        }
+        missing == 0 && self.registry.are_buckets_decided().await
+    }
 
-/// Returns the replication factors in use. Deleted buckets are included, because their
+    /// Returns the replication factors in use. Deleted buckets are included, because their
     /// tombstones remain.
     pub(super) fn replication_factors(&self) -> BTreeSet<usize> {
         let used = self.registry.copies_ever().into_iter().map(usize::from);

@@ -29,10 +29,10 @@ use quorate_cluster::membership::facts::SCALING_REVISION;
 use quorate_cluster::tables::{ReplicaSet, ReplicationError};
 use quorate_registry::{bucket_of, shards};
 
-use super::widening::{WIDENING_RANGES_MAX, metadata_replicas_wanted};
 use super::proposal::TopologyError;
 use super::range_size;
 use super::service::Topology;
+use super::widening::{WIDENING_RANGES_MAX, metadata_replicas_wanted};
 
 /// The default size at which an index shard or a range is split.
 pub const DEFAULT_SPLIT_SIZE: ByteCount = ByteCount(1 << 30);
@@ -82,13 +82,15 @@ struct LedSegment {
     segment: ShardSegment,
     /// The replication factor of the segment's bucket.
     n: u8,
-/// The number of metadata replicas that the bucket needs.
-wanted: u8, }
+    /// The number of metadata replicas that the bucket needs.
+    wanted: u8,
+}
 
 /// A change of bounds that this node has chosen and not yet proposed successfully.
 enum PendingChange {
     Split { led: LedSegment, boundaries: Vec<Bytes> },
-    DropDeletedShard { routing: Bytes }, LeaveSharedRange { led: LedSegment },
+    DropDeletedShard { routing: Bytes },
+    LeaveSharedRange { led: LedSegment },
 }
 
 /// The state of the splitter between surveys.
@@ -97,16 +99,17 @@ struct SplitterState {
     pending: Vec<PendingChange>,
     /// The large segments that had no boundary, with their estimated size at that time.
     unsplittable: BTreeMap<ShardSegment, u64>,
-/// The inputs of the last survey, if that survey found nothing to change.
-unchanged: Option<SurveyInputs>, }
+    /// The inputs of the last survey, if that survey found nothing to change.
+    unchanged: Option<SurveyInputs>,
+}
 
 /// The facts that determine whether a segment must be split.
 #[derive(PartialEq)]
 struct SurveyInputs {
-version: LayoutVersion,
-live: Vec<NodeId>,
-/// The size of each home that may hold more than small shards, in multiples of a small shard.
-homes: BTreeMap<Partition, u64>,
+    version: LayoutVersion,
+    live: Vec<NodeId>,
+    /// The size of each home that may hold more than small shards, in multiples of a small shard.
+    homes: BTreeMap<Partition, u64>,
 }
 
 impl Topology {
@@ -178,11 +181,17 @@ impl Topology {
             return Ok(());
         }
         let inputs = self.survey_inputs(layout, split_size).await?;
-if inputs.homes.is_empty() || state.unchanged.as_ref() == Some(&inputs) { return Ok(()); }
-let sized = self.estimate_led_segments(layout, split_size, &inputs).await?;
-let outgrown = sized.iter().filter(|(led, bytes)| { *bytes >= split_size / SMALL_DIVISOR && led.has_surplus_replicas(layout) });
-let outgrown = outgrown.take(WIDENING_RANGES_MAX.saturating_sub(layout.range_count()));
-state.pending.extend(outgrown.map(|(led, _)| PendingChange::LeaveSharedRange { led: led.clone() }));
+        if inputs.homes.is_empty() || state.unchanged.as_ref() == Some(&inputs) {
+            return Ok(());
+        }
+        let sized = self.estimate_led_segments(layout, split_size, &inputs).await?;
+        let outgrown = sized.iter().filter(|(led, bytes)| {
+            *bytes >= split_size / SMALL_DIVISOR && led.has_surplus_replicas(layout)
+        });
+        let outgrown = outgrown.take(WIDENING_RANGES_MAX.saturating_sub(layout.range_count()));
+        state
+            .pending
+            .extend(outgrown.map(|(led, _)| PendingChange::LeaveSharedRange { led: led.clone() }));
         let large = sized.iter().map(|(_, bytes)| *bytes).filter(|bytes| *bytes >= split_size / 4);
         let limit = split_size.max(large.sum::<u64>() / RANGES_PER_NODE);
         let known = std::mem::take(&mut state.unsplittable);
@@ -201,24 +210,31 @@ state.pending.extend(outgrown.map(|(led, _)| PendingChange::LeaveSharedRange { l
             }
         }
         state.unchanged = (state.pending.is_empty() && split_size >= EXACT_BELOW).then_some(inputs);
-Ok(()) }
+        Ok(())
+    }
 
-/// Estimates the size of each home, which costs the same with any number of buckets.
-async fn survey_inputs(&self, layout: &Layout, split_size: u64) -> Result<SurveyInputs, ReplicationError> {
-let homes = layout.partitions();
-let sizes = self.coordinator.replica().rows().scan_with(move |meta| {
-let sizes = homes.iter().map(|home| match split_size < EXACT_BELOW {
-true => (home, 1),
-false => (home, range_size::estimate_home(meta, home) / (split_size / SMALL_DIVISOR)),
-});
-Ok(sizes.filter(|(_, size)| *size > 0).collect())
-});
-let homes = sizes.await?;
-let live = layout.members().iter().map(|member| member.node).filter(|it| self.is_up(*it));
-Ok(SurveyInputs { version: layout.version(), live: live.collect(), homes })
-}
+    /// Estimates the size of each home, which costs the same with any number of buckets.
+    async fn survey_inputs(
+        &self,
+        layout: &Layout,
+        split_size: u64,
+    ) -> Result<SurveyInputs, ReplicationError> {
+        let homes = layout.partitions();
+        let sizes = self.coordinator.replica().rows().scan_with(move |meta| {
+            let sizes = homes.iter().map(|home| match split_size < EXACT_BELOW {
+                true => (home, 1),
+                false => {
+                    (home, range_size::estimate_home(meta, home) / (split_size / SMALL_DIVISOR))
+                }
+            });
+            Ok(sizes.filter(|(_, size)| *size > 0).collect())
+        });
+        let homes = sizes.await?;
+        let live = layout.members().iter().map(|member| member.node).filter(|it| self.is_up(*it));
+        Ok(SurveyInputs { version: layout.version(), live: live.collect(), homes })
+    }
 
-/// Returns whether this node is the first live replica of a segment.
+    /// Returns whether this node is the first live replica of a segment.
     fn leads(&self, layout: &Layout, segment: &ShardSegment, n: u8) -> bool {
         let replica_set = ReplicaSet::of(layout, segment.partition);
         self.coordinator.first_live(replica_set.owners(usize::from(n))) == Some(self.me())
@@ -228,12 +244,17 @@ Ok(SurveyInputs { version: layout.version(), live: live.collect(), homes })
     async fn estimate_led_segments(
         &self,
         layout: &Layout,
-        split_size: u64, inputs: &SurveyInputs) -> Result<Vec<(LedSegment, u64)>, ReplicationError> {
+        split_size: u64,
+        inputs: &SurveyInputs,
+    ) -> Result<Vec<(LedSegment, u64)>, ReplicationError> {
         let mut led = Vec::new();
         for bucket in self.registry.buckets() {
             let segments = shards(&bucket).into_iter().flat_map(|it| layout.segments_of_shard(&it));
-            let segments = segments.filter(|segment| inputs.homes.contains_key(&segment.partition.home()) && self.leads(layout, segment, bucket.n));
-let wanted = metadata_replicas_wanted(&bucket);
+            let segments = segments.filter(|segment| {
+                inputs.homes.contains_key(&segment.partition.home())
+                    && self.leads(layout, segment, bucket.n)
+            });
+            let wanted = metadata_replicas_wanted(&bucket);
             led.extend(segments.map(|segment| LedSegment { segment, n: bucket.n, wanted }));
         }
         if led.is_empty() {
@@ -269,7 +290,10 @@ let wanted = metadata_replicas_wanted(&bucket);
                 PendingChange::Split { led, boundaries } => {
                     builder.split(&led.segment.routing, led.n, boundaries).map(|()| splits += 1)
                 }
-                PendingChange::DropDeletedShard { routing } => builder.drop_deleted_shard(routing), PendingChange::LeaveSharedRange { led } => builder.set_replicas(&led.segment.routing, led.n, led.wanted),
+                PendingChange::DropDeletedShard { routing } => builder.drop_deleted_shard(routing),
+                PendingChange::LeaveSharedRange { led } => {
+                    builder.set_replicas(&led.segment.routing, led.n, led.wanted)
+                }
             };
             if let Err(error) = &result {
                 log::debug!(%error, "deferred a change to the ranges of an index shard");
@@ -295,11 +319,13 @@ let wanted = metadata_replicas_wanted(&bucket);
 }
 
 impl LedSegment {
-/// Returns whether the segment is in a shared range with more replicas than its bucket needs.
-fn has_surplus_replicas(&self, layout: &Layout) -> bool {
-let ranges = layout.ranges_of_shard(&self.segment.routing);
-ranges.is_some_and(|it| it.routing != self.segment.routing && it.wanted_replicas > self.wanted)
-}
+    /// Returns whether the segment is in a shared range with more replicas than its bucket needs.
+    fn has_surplus_replicas(&self, layout: &Layout) -> bool {
+        let ranges = layout.ranges_of_shard(&self.segment.routing);
+        ranges.is_some_and(|it| {
+            it.routing != self.segment.routing && it.wanted_replicas > self.wanted
+        })
+    }
 }
 
 impl PendingChange {
@@ -309,7 +335,8 @@ impl PendingChange {
                 let current = layout.segment_of_key(&segment.routing, &segment.start);
                 (&current.start, &current.end) == (&segment.start, &segment.end)
             }
-            Self::DropDeletedShard { routing } => layout.splits().shard(routing).is_some(), Self::LeaveSharedRange { led } => led.has_surplus_replicas(layout),
+            Self::DropDeletedShard { routing } => layout.splits().shard(routing).is_some(),
+            Self::LeaveSharedRange { led } => led.has_surplus_replicas(layout),
         }
     }
 }

@@ -89,7 +89,11 @@ fn responses() {
                 has_journal: true,
                 quorum_status: state,
             },
-            RepairReply::Keys { next: Some(Bytes::from_static(b"next")), unflagged: true },
+            RepairReply::Keys {
+                next: Some(Bytes::from_static(b"next")),
+                unflagged: true,
+                purged: <_>::default(),
+            },
             RepairReply::Records { rows: Vec::new(), examined: 3, corrupt: 1 },
             RepairReply::Pushed { durable: vec![true], pause_millis: 5 },
             RepairReply::ExchangeSummary { report },

@@ -31,6 +31,8 @@ pub(super) struct MemberTracker {
     operator_actions: Mutex<u64>,
     /// The delays of self-healing. It is disabled by default, so that outages can be of any length.
     healing: Mutex<Option<HealingSettings>>,
+    /// The time after which a member that is out is written off. Zero means never.
+    rebuild_after: Mutex<Duration>,
 }
 
 impl Cluster {
@@ -81,7 +83,15 @@ impl Cluster {
         running.for_each(|node| self.apply_healing(&node));
     }
 
+    /// Sets `repair.rebuild_after` on all running nodes, and on nodes that start later.
+    pub fn set_rebuild_after(&self, delay: Duration) {
+        *self.member_tracker.rebuild_after.lock() = delay;
+        let running = self.world.nodes().into_iter().filter_map(|node| self.node(node));
+        running.for_each(|node| self.apply_healing(&node));
+    }
+
     pub(super) fn apply_healing(&self, node: &Node) {
+        node.topology.set_rebuild_after(*self.member_tracker.rebuild_after.lock());
         if let Some(settings) = *self.member_tracker.healing.lock() {
             node.topology.configure_healing(settings);
         }
@@ -155,6 +165,9 @@ impl Cluster {
             self.members().into_iter().filter_map(|member| self.node(member)).collect();
         if running.is_empty() {
             return;
+        }
+        if fault.kind == Kind::Widen && self.seed.of("shared ranges").happens(500) {
+            running.iter().for_each(|node| node.topology.set_sharing_threshold(0));
         }
         let index = self.seed.of("operator").with(number).between(0, running.len() as u64 - 1);
         let node = Arc::clone(&running[usize::try_from(index).unwrap_or_default()]);

@@ -88,6 +88,8 @@ pub fn create_cluster(
     let cluster = Cluster::new(world, plan.cluster(), started)?;
     if plan.healing_seconds > 0 {
         cluster.configure_healing(plan.healing());
+        // With the longest delay, most members return before they are written off.
+        cluster.set_rebuild_after(Duration::from_secs(plan.healing_seconds.pow(2)));
     }
     Ok(cluster)
 }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::{MoveProgress, StepInput, advance};
-use crate::ring::{Capacity, Layout, Member, Partition, PartitionCount};
+use super::{MoveProgress, ReplicaAssignments, StepInput, advance};
+use crate::ring::{Capacity, Layout, Member, OutMember, Partition, PartitionCount};
 use crate::types::{ClusterId, NodeId, Zone};
 
 const PARTITIONS: u32 = 8;
@@ -105,6 +105,68 @@ fn abandoned_voter_leaves_before_a_running_one() {
         let layout = committed(&first, &staying, &dead);
         assert_members(&run_steps(layout, &dead, &BTreeSet::from([3]), STEPS_MAX), &staying)
             .unwrap();
+    }
+}
+
+/// Returns the report of a member that copies only the partitions that it gains in the target, and
+/// that catches up only if it has enough sources without `out`.
+fn report_without(
+    layout: &Layout,
+    factors: &BTreeSet<usize>,
+    me: NodeId,
+    out: NodeId,
+) -> MoveProgress {
+    let mut report = finished_report();
+    report.learned.retain(|partition| {
+        let [now, then] = [layout, layout.target()].map(|it| it.preference_list(*partition));
+        factors.iter().any(|n| then.is_owner(me, *n) && !now.is_owner(me, *n))
+    });
+    report.counting.retain(|partition| {
+        factors.iter().map(|n| ReplicaAssignments::of(layout, *partition, *n)).all(|it| {
+            let sources = it.before.iter().map(|it| it.node).filter(|it| ![me, out].contains(it));
+            it.before.len() == 1
+                || it.newcomers().all(|it| it.node != me)
+                || it.is_enough(&sources.collect())
+        })
+    });
+    report
+}
+
+/// Marks a member out, and returns the layout after all steps that are possible without it.
+fn healed(first: &Layout, factors: &BTreeSet<usize>, out: NodeId) -> Layout {
+    let (mut next, mut members) = (first.successor(), first.members().to_vec());
+    members.iter_mut().filter(|it| it.node == out).for_each(|it| it.capacity = Capacity::GATEWAY);
+    next.course.goal = Some(Box::new(first.next(members).unwrap()));
+    next.course.healing.out.insert(out, OutMember { capacity: Capacity(100), since: 0 });
+    let mut layout = first.succeeded(next).unwrap();
+    for _ in 0..STEPS_MAX {
+        let alive = first.members().iter().map(|it| it.node).filter(|it| *it != out);
+        let told = alive.map(|it| (it, report_without(&layout, factors, it, out))).collect();
+        let Some(next) = advance(&layout, &StepInput { told: &told, copies: factors, word: 1 })
+        else {
+            break;
+        };
+        layout = layout.succeeded(next).unwrap();
+    }
+    layout
+}
+
+#[test]
+fn healing_completes_with_any_set_of_replication_factors() {
+    let (cluster, partitions) =
+        (ClusterId::from_bytes([7; 16]), PartitionCount::new(PARTITIONS).unwrap());
+    for (nodes, bits) in
+        (4..=7).flat_map(|nodes| (0..128).step_by(3).map(move |bits| (nodes, bits)))
+    {
+        let first = Layout::first(cluster, partitions, members(&(1..=nodes).collect())).unwrap();
+        let factors = (1..=7).filter(|n| *n == 3 || bits & (1 << (n - 1)) != 0).collect();
+        let layout = healed(&first, &factors, node(1));
+
+        let lists = layout
+            .ring_partitions()
+            .map(|it| [&first, &layout, layout.target()].map(|of| of.preference_list(it)));
+        let stuck: Vec<_> = lists.filter(|[_, now, target]| now != target).collect();
+        assert!(layout.course().goal.is_none(), "{nodes} nodes, {factors:?}: {stuck:?}");
     }
 }
 

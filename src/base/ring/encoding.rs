@@ -117,7 +117,8 @@ mod tests {
     }
 
     fn read(layout: &Layout) -> UncheckedLayout {
-        UncheckedLayout { absences: layout.absences().clone(),
+        UncheckedLayout {
+            absences: layout.absences().clone(),
             cluster: layout.cluster(),
             version: layout.version(),
             partitions: layout.partitions(),

@@ -38,8 +38,8 @@ impl Layout {
     }
 
     /// Returns the target of the running plan for a successor with `splits`, which may have new
-    /// ranges and other replica counts. All other ranges keep their targets. A range is not widened
-    /// onto an unavailable node, because the plan would wait for that node.
+    /// ranges and other replica counts. All other ranges keep their targets. A fallback node takes
+    /// the place of an unavailable node until the next placement, so that widening need not wait.
     ///
     /// # Errors
     ///
@@ -60,10 +60,17 @@ impl Layout {
         let stores = |node: &NodeId| target.member(*node).is_some_and(|it| it.capacity.owns());
         let ranges = splits.shards.iter_mut().flat_map(|shard| &mut shard.ranges);
         for (range, placed) in ranges.zip(placed.ranges()) {
-            let is_resized = range.replicas != placed.replicas
-                && placed.replica_nodes().iter().all(|node| is_available(*node));
-            match is_resized || !range.replica_nodes().iter().all(stores) {
-                true => range.clone_from(placed),
+            let is_valid = range.replica_nodes().iter().all(stores);
+            if is_valid && range.replicas == placed.replicas {
+                range.nodes.retain(stores);
+                continue;
+            }
+            let mut placed = placed.clone();
+            let is_usable =
+                |node: &NodeId| is_available(*node) || range.replica_nodes().contains(node);
+            placed.nodes.sort_by_key(|node| !is_usable(node));
+            match !is_valid || placed.replica_nodes().iter().all(is_usable) {
+                true => *range = placed,
                 false => range.nodes.retain(stores),
             }
         }

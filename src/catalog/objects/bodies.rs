@@ -174,7 +174,7 @@ impl Catalog {
     /// Returns whether a body of `size` bytes is stored with its object record.
     pub(super) fn is_inlined(&self, size: usize, params: &BlobWriteParams) -> bool {
         let is_widened = |layout: Arc<Layout>| {
-            let shard = layout.splits().shard(&params.object.routing);
+            let shard = layout.ranges_of_shard(&params.object.routing);
             shard.is_some_and(|shard| usize::from(shard.wanted_replicas) > params.n)
         };
         size <= self.limits.inline_max.as_usize()

@@ -68,7 +68,9 @@ impl ClusterView<'_> {
 
     /// Evaluates replicated bodies, which any one replica can serve.
     fn replicas(&self, partition: Partition, n: usize, level: Level) -> Survival {
-if n == 1 && self.layout.absences().sole_holders_of(partition).next().is_some() { return Survival { available: None, durable: None, recent_writes: None }; }
+        if n == 1 && self.layout.absences().sole_holders_of(partition).next().is_some() {
+            return Survival { available: None, durable: None, recent_writes: None };
+        }
         let set = ReplicaSet::of(self.layout, partition);
         let replicas = set.owners(n);
         let writers = if level.is_sloppy() { set.all() } else { replicas };

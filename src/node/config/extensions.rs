@@ -8,15 +8,18 @@
 //! `config/quorate.toml`. The first such key of a section also needs an entry in
 //! `keys::extension_keys`.
 
+use std::time::Duration;
+
 use serde::Deserialize;
 
 use quorate_api::s3::IgnoredHeader;
 use quorate_base::types::ByteCount;
+use quorate_topology::DEFAULT_REBUILD_AFTER;
 
 use super::normalized::bytes;
 use super::oidc::OidcExtensions;
 use super::sections::Config;
-use super::values::{flag, list};
+use super::values::{duration, flag, list};
 
 /// All settings of one node.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -38,6 +41,8 @@ pub struct Extensions {
     pub oidc: OidcExtensions,
     /// Further keys of the `[limits]` section.
     pub limits: LimitsExtensions,
+    /// Further keys of the `[repair]` section.
+    pub repair: RepairExtensions,
 }
 
 /// Further keys of the `[s3]` section.
@@ -62,6 +67,22 @@ pub struct LimitsExtensions {
     pub read_cache: Option<ByteCount>,
 }
 
+/// Further keys of the `[repair]` section.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct RepairExtensions {
+    /// Time for which a member must be out before it is written off. Zero means never.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub rebuild_after: Duration,
+}
+
+impl Default for RepairExtensions {
+    fn default() -> Self {
+        Self { rebuild_after: DEFAULT_REBUILD_AFTER }
+    }
+}
+
 impl Extensions {
     /// Returns the settings that differ from the defaults, with normalized values.
     #[must_use]
@@ -77,6 +98,7 @@ impl Extensions {
             ("s3.ignored_headers", names.join(", ")),
             ("s3.private_buckets", self.s3.private_buckets.to_string()),
             ("oidc.console_userinfo", self.oidc.console_userinfo.as_str().to_owned()),
+            ("repair.rebuild_after", duration::format_duration(self.repair.rebuild_after)),
             ("limits.read_cache", self.limits.read_cache.map(bytes).unwrap_or_default()),
         ]
     }

@@ -9,7 +9,7 @@ use serde::forward_to_deserialize_any;
 
 use super::audit::Audit;
 use super::classes::Classes;
-use super::extensions::{LimitsExtensions, S3Extensions};
+use super::extensions::{LimitsExtensions, RepairExtensions, S3Extensions};
 use super::index::Index;
 use super::ldap::Ldap;
 use super::oidc::Oidc;
@@ -46,6 +46,7 @@ pub(super) fn extension_keys() -> impl Iterator<Item = (&'static str, &'static s
         ("s3", fields_of::<S3Extensions>()),
         ("oidc", fields_of::<OidcExtensions>()),
         ("limits", fields_of::<LimitsExtensions>()),
+        ("repair", fields_of::<RepairExtensions>()),
     ];
     extended.into_iter().flat_map(|(section, keys)| keys.iter().map(move |key| (section, *key)))
 }

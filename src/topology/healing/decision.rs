@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::range_planner::is_range_plan;
 use crate::catch_up::is_rebalancing;
+use crate::range_planner::is_range_plan;
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::ring::{Capacity, Layout, Member};
@@ -127,7 +127,8 @@ impl Situation<'_> {
         let is_ready = !self.rebuilding.contains(&node)
             && self.disks.get(&node).is_some_and(|disk| disk.is_healthy);
         self.hold_on_any_change(node)
-            .or_else(|| self.layout.absences().written_off.get(&node).map(|_| Hold::WrittenOff)).or_else(|| self.hold_by_voters(|view| view.until_in.get(&node).copied()))
+            .or_else(|| self.layout.absences().written_off.get(&node).map(|_| Hold::WrittenOff))
+            .or_else(|| self.hold_by_voters(|view| view.until_in.get(&node).copied()))
             .or_else(|| (!is_ready).then_some(Hold::NotReady))
             .or_else(|| self.hold_by_running_plan(node))
     }
@@ -169,10 +170,12 @@ impl Situation<'_> {
     }
 
     /// Lets a running automatic plan finish first, unless that plan depends on `node`. A plan that
-/// only places ranges is always replaced, because any client can cause such plans.
+    /// only places ranges is always replaced, because any client can cause such plans.
     fn hold_by_running_plan(&self, node: NodeId) -> Option<Hold> {
-        (is_rebalancing(self.layout) && !is_range_plan(self.layout) && !guards::plan_involves(self.layout, node))
-            .then_some(Hold::AutomaticPlan)
+        (is_rebalancing(self.layout)
+            && !is_range_plan(self.layout)
+            && !guards::plan_involves(self.layout, node))
+        .then_some(Hold::AutomaticPlan)
     }
 
     fn hold_on_placement(&self, members: Vec<Member>, planner: Planner<'_>) -> Option<Hold> {

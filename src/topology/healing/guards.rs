@@ -28,8 +28,8 @@ pub(super) struct Schemes {
     pub(super) factors: BTreeSet<usize>,
     /// The highest replication factor of an existing bucket.
     pub(super) replicas_max: usize,
-/// Whether all members can heal around the rows that have only one replica.
-pub(super) records_sole_holders: bool,
+    /// Whether all members can heal around the rows that have only one replica.
+    pub(super) records_sole_holders: bool,
     /// The codes of existing buckets, without the codes that the cluster is already too small for.
     pub(super) codes: BTreeSet<Code>,
 }
@@ -89,8 +89,11 @@ pub(super) fn lacks_sources(
     }
     let live = |nodes: &[NodeId]| nodes.iter().filter(|it| !unavailable.contains(it)).count();
     // The live replicas must intersect every majority.
-    let is_short =
-        |nodes: &[NodeId]| nodes.contains(&node) && live(nodes) <= tolerated_failures(nodes.len()) && !(nodes.len() == 1 && schemes.records_sole_holders);
+    let is_short = |nodes: &[NodeId]| {
+        nodes.contains(&node)
+            && live(nodes) <= tolerated_failures(nodes.len())
+            && !(nodes.len() == 1 && schemes.records_sole_holders)
+    };
     layout.all_partitions().find_map(|partition| {
         let replica_set = ReplicaSet::of(layout, partition);
         let factor = schemes.factors.iter().find(|n| {

@@ -45,8 +45,9 @@ pub(super) enum Hold {
     DiskSpace(NodeId),
     /// The member has returned, but it is being rebuilt or its disk is not healthy.
     NotReady,
-/// The member has returned after it was written off, and still holds rows.
-WrittenOff, }
+    /// The member has returned after it was written off, and still holds rows.
+    WrittenOff,
+}
 
 impl Hold {
     /// Returns the stable name that the admin API reports.

@@ -37,15 +37,15 @@ mod maintenance;
 mod report;
 mod sole_holders;
 mod timers;
-mod write_off;
 mod worker;
+mod write_off;
 
 #[cfg(test)]
 mod tests;
 
 pub use maintenance::MAINTENANCE_MAX;
 pub use report::{HealingMember, HealingReport};
-pub use write_off::DEFAULT_REBUILD_AFTER;
 pub use timers::HealingSettings;
 pub(super) use timers::VoterView;
 pub(super) use worker::Healer;
+pub use write_off::DEFAULT_REBUILD_AFTER;

@@ -80,8 +80,11 @@ impl Topology {
         let (down, names) = (self.down_members(layout), self.coordinator.peers().names());
         let name = |node| quorate_base::types::name_of(&names, node);
         let (healing, now) = (&layout.course().healing, self.coordinator.context().time_of_day().0);
-        let absences: BTreeMap<NodeId, String> = down.iter().filter_map(|node| Some((*node, self.explain_absence(layout, *node)?))).collect();
-let state = self.healer.state.lock();
+        let absences: BTreeMap<NodeId, String> = down
+            .iter()
+            .filter_map(|node| Some((*node, self.explain_absence(layout, *node)?)))
+            .collect();
+        let state = self.healer.state.lock();
         let describe = |member: &Member| {
             let node = member.node;
             let (out, is_down) = (healing.out.get(&node), down.contains(&node));
@@ -106,7 +109,10 @@ let state = self.healer.state.lock();
                 out_since_unix_ms: out.map(|out| out.since),
                 maintenance_seconds: left.map(|left| left.as_secs()),
                 hold: hold.as_ref().map(|hold| hold.code().to_owned()),
-                explanation: hold.as_ref().map(|hold| hold.explain(action, &name)).or_else(|| absences.get(&node).cloned()),
+                explanation: hold
+                    .as_ref()
+                    .map(|hold| hold.explain(action, &name))
+                    .or_else(|| absences.get(&node).cloned()),
                 remedy: hold
                     .as_ref()
                     .and_then(Hold::remedy)
@@ -132,6 +138,7 @@ let state = self.healer.state.lock();
         };
         set("out", |member| member.out_since_unix_ms.is_some());
         set("maintenance", |member| member.maintenance_seconds.is_some());
-        set("blocked", |member| member.is_blocked); MEMBERS.with_label_values(&["written_off"]).set(layout.absences().written_off.len() as i64);
+        set("blocked", |member| member.is_blocked);
+        MEMBERS.with_label_values(&["written_off"]).set(layout.absences().written_off.len() as i64);
     }
 }

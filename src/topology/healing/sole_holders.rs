@@ -24,75 +24,102 @@ use crate::service::Topology;
 
 /// Returns the only previous replica of a partition, if a replica is joining in its place.
 fn only_source(layout: &Layout, partition: Partition) -> Option<NodeId> {
-let assignments = ReplicaAssignments::of(layout, partition, 1);
-let [source] = assignments.before[..] else { return None };
-assignments.newcomers().next()?;
-Some(source.node)
+    let assignments = ReplicaAssignments::of(layout, partition, 1);
+    let [source] = assignments.before[..] else { return None };
+    assignments.newcomers().next()?;
+    Some(source.node)
 }
 
 /// Moves an unfinished join into `epoch`.
 fn restart_join(state: &mut Reassignment, epoch: Epoch) {
-let former = std::mem::replace(&mut state.epoch, epoch);
-state.tenures.iter_mut().filter(|it| it.since == former).for_each(|it| it.since = epoch);
+    let former = std::mem::replace(&mut state.epoch, epoch);
+    state.tenures.iter_mut().filter(|it| it.since == former).for_each(|it| it.since = epoch);
 }
 
 /// Returns the state in which the replicas for replication factor 1 take over from `holder`.
 /// `widest` is the highest replication factor. At higher factors, `holder` stands in for the joining
 /// replica as a source, which is safe because that replica retains its own rows and promises.
-fn second_join(layout: &Layout, (partition, holder): (Partition, NodeId), widest: usize, epoch: Epoch) -> Reassignment {
-let mut state = layout.shift(partition).cloned().unwrap_or_default();
-let list = layout.preference_list(partition);
-let mut before = vec![holder];
-if let Some((first, others)) = list.owners(widest).split_first() && !partition.is_range() {
-before.extend(others.iter().map(|node| if *node == holder { *first } else { *node }));
-}
-state.before = before.into_iter().map(|node| LayoutAssignment { node, since: state.since(node) }).collect();
-for &node in list.owners(1).iter().filter(|node| **node != holder) {
-state.tenures.retain(|assignment| assignment.node != node);
-state.tenures.push(LayoutAssignment { node, since: epoch });
-}
-Reassignment { epoch, ..state }
+fn second_join(
+    layout: &Layout,
+    (partition, holder): (Partition, NodeId),
+    widest: usize,
+    epoch: Epoch,
+) -> Reassignment {
+    let mut state = layout.shift(partition).cloned().unwrap_or_default();
+    let list = layout.preference_list(partition);
+    let mut before = vec![holder];
+    if let Some((first, others)) = list.owners(widest).split_first()
+        && !partition.is_range()
+    {
+        before.extend(others.iter().map(|node| if *node == holder { *first } else { *node }));
+    }
+    state.before = before
+        .into_iter()
+        .map(|node| LayoutAssignment { node, since: state.since(node) })
+        .collect();
+    for &node in list.owners(1).iter().filter(|node| **node != holder) {
+        state.tenures.retain(|assignment| assignment.node != node);
+        state.tenures.push(LayoutAssignment { node, since: epoch });
+    }
+    Reassignment { epoch, ..state }
 }
 
 impl Topology {
-/// Returns the next layout if a member becomes a sole holder or can stop being one. `responds`
-/// returns whether a member is up.
-pub(crate) fn with_updated_sole_holders(&self, layout: &Layout, responds: impl Fn(NodeId) -> bool) -> Result<Option<Layout>, TopologyError> {
-let (course, mut absences) = (layout.course(), layout.absences().clone());
-if absences.sole_holders.is_empty() && (course.healing.out.is_empty() || !self.is_upgraded()) { return Ok(None); }
-let (mut next, factors) = (layout.successor(), self.replication_factors());
-next.course.word = self.layout_nonce();
-let epoch = Epoch::of(LayoutVersion(layout.version().0.saturating_add(1)), next.course.word);
-let widest = factors.last().copied().unwrap_or(1);
-for (&partition, state) in &mut next.course.shifts {
-if state.before.is_empty() {
-let mut holders = layout.absences().sole_holders_of(partition);
-if let Some(holder) = holders.find(|it| responds(*it) || course.lost.contains(it)) {
-absences.sole_holders.remove(&(partition, holder));
-*state = second_join(layout, (partition, holder), widest, epoch);
-}
-} else if let Some(source) = only_source(layout, partition)
-&& (partition.is_range() || factors.contains(&1))
-&& course.is_out(source) && !responds(source)
-&& absences.sole_holders.insert((partition, source)) {
-probe::sometimes("a member that is out becomes a sole holder");
-restart_join(state, epoch);
-}
-}
-if absences == *layout.absences() { return Ok(None); }
-Ok(Some(layout.succeeded(next)?.with_absences(absences)))
-}
+    /// Returns the next layout if a member becomes a sole holder or can stop being one. `responds`
+    /// returns whether a member is up.
+    pub(crate) fn with_updated_sole_holders(
+        &self,
+        layout: &Layout,
+        responds: impl Fn(NodeId) -> bool,
+    ) -> Result<Option<Layout>, TopologyError> {
+        let (course, mut absences) = (layout.course(), layout.absences().clone());
+        if absences.sole_holders.is_empty()
+            && (course.healing.out.is_empty() || !self.is_upgraded())
+        {
+            return Ok(None);
+        }
+        let (mut next, factors) = (layout.successor(), self.replication_factors());
+        next.course.word = self.layout_nonce();
+        let epoch =
+            Epoch::of(LayoutVersion(layout.version().0.saturating_add(1)), next.course.word);
+        let widest = factors.last().copied().unwrap_or(1);
+        for (&partition, state) in &mut next.course.shifts {
+            if state.before.is_empty() {
+                let mut holders = layout.absences().sole_holders_of(partition);
+                if let Some(holder) = holders.find(|it| responds(*it) || course.lost.contains(it)) {
+                    absences.sole_holders.remove(&(partition, holder));
+                    *state = second_join(layout, (partition, holder), widest, epoch);
+                }
+            } else if let Some(source) = only_source(layout, partition)
+                && (partition.is_range() || factors.contains(&1))
+                && course.is_out(source)
+                && !responds(source)
+                && absences.sole_holders.insert((partition, source))
+            {
+                probe::sometimes("a member that is out becomes a sole holder");
+                restart_join(state, epoch);
+            }
+        }
+        if absences == *layout.absences() {
+            return Ok(None);
+        }
+        Ok(Some(layout.succeeded(next)?.with_absences(absences)))
+    }
 
-/// Forgets the sole holders if all buckets with replication factor 1 have been deleted.
-pub(super) async fn forget_sole_holders(&self, layout: &Layout) -> Result<(), TopologyError> {
-let mut absences = layout.absences().clone();
-let is_joining = |partition| layout.shift(partition).is_some_and(|it| !it.before.is_empty());
-absences.sole_holders.retain(|(partition, _)| is_joining(*partition));
-let is_needed = || self.registry.smallest_replication_factor() == Some(1);
-if absences == *layout.absences() || is_needed() { return Ok(()); }
-if self.knows_all_buckets(layout).await && !is_needed() {
-self.propose(layout, layout.succeeded(layout.successor())?.with_absences(absences)).await?;
-}
-Ok(())
-}
+    /// Forgets the sole holders if all buckets with replication factor 1 have been deleted.
+    pub(super) async fn forget_sole_holders(&self, layout: &Layout) -> Result<(), TopologyError> {
+        let mut absences = layout.absences().clone();
+        let is_joining =
+            |partition| layout.shift(partition).is_some_and(|it| !it.before.is_empty());
+        absences.sole_holders.retain(|(partition, _)| is_joining(*partition));
+        let is_needed = || self.registry.smallest_replication_factor() == Some(1);
+        if absences == *layout.absences() || is_needed() {
+            return Ok(());
+        }
+        if self.knows_all_buckets(layout).await && !is_needed() {
+            self.propose(layout, layout.succeeded(layout.successor())?.with_absences(absences))
+                .await?;
+        }
+        Ok(())
+    }
 }

@@ -175,11 +175,16 @@ fn partitions_must_have_enough_replicas_to_copy_from() {
 
 #[test]
 fn no_replication_factor_prevents_healing() {
-let layout = cluster("aaaa");
-for n in 1..=9 {
-let schemes = Schemes { factors: [3, n].into(), replicas_max: n, records_sole_holders: true, codes: BTreeSet::new() };
-assert_eq!(hold(&Situation { schemes, ..situation(&layout, &[1]) }), None, "n={n}");
-}
+    let layout = cluster("aaaa");
+    for n in 1..=9 {
+        let schemes = Schemes {
+            factors: [3, n].into(),
+            replicas_max: n,
+            records_sole_holders: true,
+            codes: BTreeSet::new(),
+        };
+        assert_eq!(hold(&Situation { schemes, ..situation(&layout, &[1]) }), None, "n={n}");
+    }
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! The self-healing worker. It observes the members, collects the views of the metadata voters, and
 //! commits the automatic plans that `decision` calls for.
 
-use std::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -47,14 +47,16 @@ pub(crate) struct Healer {
 pub(super) struct HealerState {
     pub(super) settings: HealingSettings,
     /// The time for which a member must be out before it is written off. Zero means never.
-pub(super) rebuild_after: Duration, pub(super) timers: Timers,
+    pub(super) rebuild_after: Duration,
+    pub(super) timers: Timers,
     /// The holds of the last decision.
     pub(super) holds: BTreeMap<NodeId, Hold>,
 }
 
 impl Default for HealerState {
     fn default() -> Self {
-        let (rebuild_after, timers, holds) = <_>::default(); Self { settings: HealingSettings::DISABLED, rebuild_after, timers, holds }
+        let (rebuild_after, timers, holds) = <_>::default();
+        Self { settings: HealingSettings::DISABLED, rebuild_after, timers, holds }
     }
 }
 
@@ -124,13 +126,13 @@ impl Topology {
     }
 
     /// Removes from the layout whatever the cluster no longer has to wait for.
-async fn end_waits(&self) -> Result<(), TopologyError> {
-self.forget_ended_maintenance(&*self.layout()?).await?;
-Box::pin(self.forget_sole_holders(&*self.layout()?)).await?;
-Box::pin(self.write_off_overdue(&*self.layout()?)).await
-}
+    async fn end_waits(&self) -> Result<(), TopologyError> {
+        self.forget_ended_maintenance(&*self.layout()?).await?;
+        Box::pin(self.forget_sole_holders(&*self.layout()?)).await?;
+        Box::pin(self.write_off_overdue(&*self.layout()?)).await
+    }
 
-/// Returns the members that are not serving. A node that never finishes starting is down.
+    /// Returns the members that are not serving. A node that never finishes starting is down.
     pub(super) fn down_members(&self, layout: &Layout) -> BTreeSet<NodeId> {
         let peers = self.membership.gossip().peers();
         let up = peers.iter().filter(|peer| has_startup_facts(peer)).map(|peer| peer.node);
@@ -189,7 +191,8 @@ Box::pin(self.write_off_overdue(&*self.layout()?)).await
         let (buckets, nodes) = (self.registry.buckets(), layout.storage_nodes());
         let codes = buckets.iter().flat_map(|bucket| bucket.settings.codes.iter().copied());
         Schemes {
-            factors: self.replication_factors(), records_sole_holders: self.is_upgraded(),
+            factors: self.replication_factors(),
+            records_sole_holders: self.is_upgraded(),
             replicas_max: buckets.iter().map(|bucket| usize::from(bucket.n)).max().unwrap_or(0),
             codes: codes.filter(|code| code.fragments() <= nodes).collect(),
         }

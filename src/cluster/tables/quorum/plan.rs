@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use crate::tables::replica::table::TableId;
 use crate::membership::{LayoutHolder, Liveness};
+use crate::tables::replica::table::TableId;
 use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::{NodeId, name_of};
@@ -34,10 +34,21 @@ pub struct ReplicaPlan {
 
 /// Fails if the only copy of these rows is on a member that is out. The current replica would report
 /// them as absent. Extents are exempt, because they never change and are looked up on former replicas.
-pub(super) fn check_sole_holders(layout: &Layout, table: TableId, partition: Partition, n: usize) -> Result<(), ReplicationError> {
-if n != 1 || !table.is_index() || layout.absences().sole_holders_of(partition).next().is_none() || has_bug("sole-holder-ignored") { return Ok(()); }
-let reason = format!("partition {partition}: the only replica is on a node that is out");
-Err(ReplicationError::Unavailable { answered: 0, needed: 1, outcome: Outcome::None, reason })
+pub(super) fn check_sole_holders(
+    layout: &Layout,
+    table: TableId,
+    partition: Partition,
+    n: usize,
+) -> Result<(), ReplicationError> {
+    if n != 1
+        || !table.is_index()
+        || layout.absences().sole_holders_of(partition).next().is_none()
+        || has_bug("sole-holder-ignored")
+    {
+        return Ok(());
+    }
+    let reason = format!("partition {partition}: the only replica is on a node that is out");
+    Err(ReplicationError::Unavailable { answered: 0, needed: 1, outcome: Outcome::None, reason })
 }
 
 impl ReplicaPlan {
@@ -52,7 +63,8 @@ impl ReplicaPlan {
         level: Level,
     ) -> Result<Self, ReplicationError> {
         let layout = holder.current().ok_or(ReplicationError::NoLayout)?;
-        let partition = row.partition(&layout); check_sole_holders(&layout, row.table, partition, n)?;
+        let partition = row.partition(&layout);
+        check_sole_holders(&layout, row.table, partition, n)?;
         Self::for_replica_set(
             ReplicaSet::of_rows(&layout, row.table, partition),
             partition,

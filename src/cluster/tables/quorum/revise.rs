@@ -44,7 +44,8 @@ impl QuorumCoordinator {
         begun: HybridTime,
     ) -> Result<(), ReplicationError> {
         let layout = self.layout()?;
-        super::plan::check_sole_holders(&layout, row.table, row.partition(&layout), n)?; let plan = ReplicaPlan::for_partition(&layout, row.partition(&layout), n, Level::All)?;
+        super::plan::check_sole_holders(&layout, row.table, row.partition(&layout), n)?;
+        let plan = ReplicaPlan::for_partition(&layout, row.partition(&layout), n, Level::All)?;
         let me = self.context.node;
         if !plan.is_owner(me) {
             return Err(ReplicationError::Moved);

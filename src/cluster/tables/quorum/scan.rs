@@ -230,7 +230,8 @@ impl PageScan<'_> {
         from: &[u8],
     ) -> Result<ReplicaPlan, ReplicationError> {
         let partition = partition_in(layout, self.query.table, routing, from);
-        super::plan::check_sole_holders(layout, self.query.table, partition, self.query.n)?; ReplicaPlan::for_partition(layout, partition, self.query.n, self.query.level)
+        super::plan::check_sole_holders(layout, self.query.table, partition, self.query.n)?;
+        ReplicaPlan::for_partition(layout, partition, self.query.n, self.query.level)
     }
 
     /// Switches a slice to the replicas of the range that its scan has reached.

@@ -237,14 +237,19 @@ mod tests {
     }
 
     /// Returns a layout after the changes. `None` doubles the ring, and `Some` splits a shard.
-    fn layout_after(changes: Vec<Option<(Bytes, Bytes)>>) -> Layout {
+    /// The ring gets its shared ranges instead of the change with the index `shared_at`.
+    fn layout_after(changes: Vec<Option<(Bytes, Bytes)>>, shared_at: usize) -> Layout {
         let node = NodeId::from_bytes([1; 16]);
         let member = Member { node, zone: Zone::new("a"), capacity: Capacity(1), tags: Vec::new() };
         let partitions = PartitionCount::new(2).unwrap();
         let first = Layout::first(ClusterId::from_bytes([7; 16]), partitions, vec![member]);
-        changes.into_iter().fold(first.unwrap(), |layout, change| {
+        changes.into_iter().enumerate().fold(first.unwrap(), |layout, (index, change)| {
             let mut builder = SplitBuilder::new(&layout, 1).unwrap();
             let next = match change {
+                _ if index == shared_at => {
+                    layout.unshared_partitions().for_each(|ring| builder.share(ring, 5).unwrap());
+                    builder.finish()
+                }
                 None => Some(builder.double_ring().unwrap()),
                 Some((routing, boundary)) => {
                     builder.split(&routing, 1, &[boundary]).unwrap();
@@ -271,8 +276,9 @@ mod tests {
         fn every_row_is_scanned_by_its_own_partition_and_by_no_other(
             changes in vec(proptest::option::weighted(0.8, (routing_keys(), object_keys())), 0..10),
             rows in vec((routing_keys(), object_keys()), 16),
+            shared_at in 0..8_usize,
         ) {
-            let layout = layout_after(changes);
+            let layout = layout_after(changes, shared_at);
             for (routing, key) in rows {
                 let sort_keys = [
                     (TableId::Objects, key.to_vec()),

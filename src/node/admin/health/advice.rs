@@ -107,9 +107,10 @@ impl<'a> FailureState<'a> {
     /// returns whether removing a node without its data would lose acknowledged writes.
     pub(crate) fn findings(&self, loses_data: &dyn Fn(NodeId) -> bool) -> Vec<Finding> {
         let down = self.down.iter().map(|node| {
-            // A blocked member has a finding of its own, which gives the explanation.
-            let member =
-                self.healing.iter().find(|it| it.node_id == node.node_id && !it.is_blocked);
+            // A member that is blocked or out has a finding of its own, with the explanation.
+            let member = self.healing.iter().find(|it| {
+                it.node_id == node.node_id && !it.is_blocked && it.out_since_unix_ms.is_none()
+            });
             let explanation = member.and_then(|member| member.explanation.as_ref());
             let explanation = explanation.map(|text| format!("; {text}")).unwrap_or_default();
             let summary = format!("node {} ({}) is down{explanation}", node.name, node.address);

@@ -22,8 +22,8 @@ use quorate_admin::admin_api::{Finding, QuorumShortfall, WithoutQuorum};
 use quorate_base::ring::{Layout, Partition, SplitShard};
 use quorate_base::types::{NodeId, counted};
 use quorate_cluster::tables::{Level, ReplicaSet};
-use quorate_registry::settings::KvMode;
 use quorate_registry::BucketRecord;
+use quorate_registry::settings::KvMode;
 use quorate_topology::{UncountedReplicas, own_shards, unsplit_shards, uses_shared_ranges};
 
 use super::codes::HealthCode;
@@ -138,7 +138,7 @@ pub(crate) fn availability(
     let members: BTreeMap<NodeId, NodeAbility> =
         members.map(|member| (member.node, ability_of(member.node))).collect();
     let mut availability = QuorumAvailability::default();
-    
+
     let of_member = |node: &NodeId| members.get(node).copied().unwrap_or(NodeAbility::Down);
     let largest_factor =
         requirements.majorities.last().copied().unwrap_or(DEFAULT_REPLICATION_FACTOR);
@@ -152,13 +152,18 @@ pub(crate) fn availability(
         if !partition.is_range() {
             availability.evaluate(partition, &nodes, requirements);
         }
-let quorums = requirements.ranges.get(&partition).map_or(&[][..], Vec::as_slice);
-for range in quorums { availability.evaluate(partition, &nodes, &range.requirements()); }
-let has_single_replicas = match partition.is_range() { true => !quorums.is_empty(), false => requirements.levels.iter().any(|(n, _)| *n == 1) };
-for holder in layout.absences().sole_holders_of(partition).filter(|_| has_single_replicas) {
-let only = RangeQuorum { replicas: 1, level: Level::Strict, needs_majority: true };
-availability.evaluate(partition, &[(holder, NodeAbility::Down)], &only.requirements());
-}
+        let quorums = requirements.ranges.get(&partition).map_or(&[][..], Vec::as_slice);
+        for range in quorums {
+            availability.evaluate(partition, &nodes, &range.requirements());
+        }
+        let has_single_replicas = match partition.is_range() {
+            true => !quorums.is_empty(),
+            false => requirements.levels.iter().any(|(n, _)| *n == 1),
+        };
+        for holder in layout.absences().sole_holders_of(partition).filter(|_| has_single_replicas) {
+            let only = RangeQuorum { replicas: 1, level: Level::Strict, needs_majority: true };
+            availability.evaluate(partition, &[(holder, NodeAbility::Down)], &only.requirements());
+        }
         let replicas = replica_set.owners(largest_factor).iter();
         let down = replicas.filter(|it| of_member(it) == NodeAbility::Down).count();
         availability.under_replicated += usize::from(down > 0);
@@ -230,7 +235,10 @@ impl Node {
     pub(crate) fn quorum_requirements(&self, layout: &Layout) -> QuorumRequirements {
         let buckets = self.registry().buckets();
         let is_all_shared = layout.unshared_partitions().next().is_none();
-let is_on_ring = |bucket: &&BucketRecord| { unsplit_shards(layout, bucket) > 0 && !(is_all_shared && uses_shared_ranges(layout, bucket)) };
+        let is_on_ring = |bucket: &&BucketRecord| {
+            unsplit_shards(layout, bucket) > 0
+                && !(is_all_shared && uses_shared_ranges(layout, bucket))
+        };
         let on_ring: Vec<&BucketRecord> =
             buckets.iter().map(|it| &**it).filter(is_on_ring).collect();
         let mut requirements = QuorumRequirements::default();
@@ -239,20 +247,26 @@ let is_on_ring = |bucket: &&BucketRecord| { unsplit_shards(layout, bucket) > 0 &
                 majority_factors(on_ring.iter().map(|it| (it.n, it.level, it.settings.kv)));
             requirements.levels = on_ring.iter().map(|it| (usize::from(it.n), it.level)).collect();
         }
-        let needs = |it: &BucketRecord| (it.n, it.level, !it.level.is_sloppy() || it.settings.kv == KvMode::Strong);
-let mut require = |shards: &[SplitShard], (n, level, needs_majority): (u8, Level, bool)| {
-for range in shards.iter().flat_map(|shard| &shard.ranges) {
-let replicas = usize::from(range.replicas);
-let quorum = RangeQuorum { replicas, level: level.widened(n.into(), replicas), needs_majority };
-requirements.ranges.entry(range.partition).or_default().push(quorum);
-}
-};
-let mut shared = BTreeSet::new();
-for bucket in &buckets {
-require(own_shards(layout, bucket), needs(bucket));
-shared.extend(uses_shared_ranges(layout, bucket).then(|| needs(bucket)));
-}
-shared.into_iter().for_each(|needs| require(layout.splits().shared(), needs));
+        let needs = |it: &BucketRecord| {
+            (it.n, it.level, !it.level.is_sloppy() || it.settings.kv == KvMode::Strong)
+        };
+        let mut require = |shards: &[SplitShard], (n, level, needs_majority): (u8, Level, bool)| {
+            for range in shards.iter().flat_map(|shard| &shard.ranges) {
+                let replicas = usize::from(range.replicas);
+                let quorum = RangeQuorum {
+                    replicas,
+                    level: level.widened(n.into(), replicas),
+                    needs_majority,
+                };
+                requirements.ranges.entry(range.partition).or_default().push(quorum);
+            }
+        };
+        let mut shared = BTreeSet::new();
+        for bucket in &buckets {
+            require(own_shards(layout, bucket), needs(bucket));
+            shared.extend(uses_shared_ranges(layout, bucket).then(|| needs(bucket)));
+        }
+        shared.into_iter().for_each(|needs| require(layout.splits().shared(), needs));
         requirements
     }
 }

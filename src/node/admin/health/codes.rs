@@ -184,10 +184,10 @@ health_codes! {
             working.",
         action: "Start the LDAP server, or correct the `[ldap]` section and restart the node.";
     MetadataNarrow = "METADATA_NARROW", Warning,
-        meaning: "A bucket has fewer metadata replicas than its erasure code needs, and the cluster \
-            cannot add them. The finding states the reason.",
-        action: "Upgrade all nodes, give the bucket a level other than `all` or explicit quorum \
-            sizes, or free ranges by deleting buckets. `quorate bucket info` shows the effect.";
+        meaning: "A bucket has fewer metadata replicas than its erasure code needs, so its \
+            objects become unavailable after fewer failures. The finding states the reason.",
+        action: "Keep all nodes running while the cluster widens the bucket. If it cannot, follow \
+            the step in the finding. `quorate bucket info` shows the effect.";
     DuplicateNodes = "NODES_ALIKE", Warning,
         meaning: "Two running nodes have the same name or address. If one of them loses its disk, \
             the cluster cannot tell which member to rebuild.",
@@ -200,7 +200,8 @@ health_codes! {
             `node.name`.";
     NodeOut = "NODE_OUT", Warning,
         meaning: "A member stayed down and was marked out, so other nodes store its data. Its former \
-            partitions purge no tombstones until it returns or is removed.",
+            partitions purge no tombstones until it returns, is removed, or is written off after \
+            `repair.rebuild_after`.",
         action: "Start the member, which is then taken back in after `repair.in_after`. If it will \
             not return, run `quorate node remove NAME` or `quorate node replace NAME NEW`.";
     NotAMember = "NOT_A_MEMBER", Warning,

@@ -1,8 +1,8 @@
 //! Health findings about ranges: buckets whose metadata is narrower than their erasure codes
 //! need, and the limit on the number of ranges.
 
-use std::sync::Arc;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::start::Node;
 use quorate_admin::admin_api::Finding;
@@ -10,7 +10,9 @@ use quorate_base::ring::{Layout, RANGES_MAX, SplitShard};
 use quorate_cluster::membership::facts::SCALING_REVISION;
 use quorate_cluster::tables::ReplicaSet;
 use quorate_registry::{BucketRecord, shards};
-use quorate_topology::{WIDENING_RANGES_MAX, metadata_replicas_wanted, own_shards, unsplit_shards, uses_shared_ranges};
+use quorate_topology::{
+    WIDENING_RANGES_MAX, metadata_replicas_wanted, own_shards, unsplit_shards, uses_shared_ranges,
+};
 
 use super::codes::HealthCode;
 use super::node_checks::abbreviated_list;
@@ -38,50 +40,56 @@ pub(crate) fn replicas_needed(layout: &Layout, bucket: &BucketRecord) -> usize {
 /// Returns the smallest number of replicas in the ranges of `shards`, without the replicas that a
 /// widening has added and that are still joining.
 fn counting_replicas(layout: &Layout, shards: &[SplitShard]) -> Option<usize> {
-let counts = shards.iter().flat_map(|shard| &shard.ranges).map(|range| {
-let before = layout.shift(range.partition).map(|it| it.before.len()).filter(|it| *it > 0);
-usize::from(range.replicas).min(before.unwrap_or(usize::MAX))
-});
-counts.min()
+    let counts = shards.iter().flat_map(|shard| &shard.ranges).map(|range| {
+        let before = layout.shift(range.partition).map(|it| it.before.len()).filter(|it| *it > 0);
+        usize::from(range.replicas).min(before.unwrap_or(usize::MAX))
+    });
+    counts.min()
 }
 
 /// Returns the number of metadata replicas that survive as many failures as those codes of a bucket
 /// that fit a cluster with `nodes` storage nodes. Only a sloppy quorum can do without a majority.
 fn replicas_for_codes(bucket: &BucketRecord, nodes: usize) -> usize {
-let codes = bucket.settings.codes.iter().filter(|code| code.fragments() <= nodes);
-let replicas = codes.map(|code| 2 * code.parity() + 1).max().unwrap_or(0);
-if bucket.level.is_sloppy() { replicas.min(nodes) } else { replicas }
+    let codes = bucket.settings.codes.iter().filter(|code| code.fragments() <= nodes);
+    let replicas = codes.map(|code| 2 * code.parity() + 1).max().unwrap_or(0);
+    if bucket.level.is_sloppy() { replicas.min(nodes) } else { replicas }
 }
 
 impl Node {
-/// Returns the buckets whose metadata survives fewer failures than their erasure codes.
-pub(crate) fn narrow_buckets(&self, layout: &Layout) -> Vec<Arc<BucketRecord>> {
-let is_all_shared = layout.unshared_partitions().next().is_none();
-let shared = counting_replicas(layout, layout.splits().shared()).filter(|_| is_all_shared);
-let (nodes, mut buckets) = (layout.storage_nodes(), self.registry().buckets());
-buckets.retain(|bucket| {
-let unsplit = shared.filter(|_| uses_shared_ranges(layout, bucket)).unwrap_or(usize::from(bucket.n).min(nodes));
-let unsplit = (unsplit_shards(layout, bucket) > 0).then_some(unsplit);
-let own = counting_replicas(layout, own_shards(layout, bucket));
-own.into_iter().chain(unsplit).any(|count| count < replicas_for_codes(bucket, nodes))
-});
-buckets
-}
-
+    /// Returns the buckets whose metadata survives fewer failures than their erasure codes.
+    pub(crate) fn narrow_buckets(&self, layout: &Layout) -> Vec<Arc<BucketRecord>> {
+        let is_all_shared = layout.unshared_partitions().next().is_none();
+        let shared = counting_replicas(layout, layout.splits().shared()).filter(|_| is_all_shared);
+        let (nodes, mut buckets) = (layout.storage_nodes(), self.registry().buckets());
+        buckets.retain(|bucket| {
+            let unsplit = shared
+                .filter(|_| uses_shared_ranges(layout, bucket))
+                .unwrap_or(usize::from(bucket.n).min(nodes));
+            let unsplit = (unsplit_shards(layout, bucket) > 0).then_some(unsplit);
+            let own = counting_replicas(layout, own_shards(layout, bucket));
+            own.into_iter().chain(unsplit).any(|count| count < replicas_for_codes(bucket, nodes))
+        });
+        buckets
+    }
 
     /// Returns why a bucket's metadata stays too narrow, or `None` if it is wide enough or is being
-/// widened.
-pub(crate) fn narrow_metadata(&self, layout: &Layout, bucket: &BucketRecord) -> Option<NarrowCause> {
-let is_narrow = metadata_replicas(layout, bucket) < replicas_needed(layout, bucket);
-is_narrow.then(|| self.widening_obstacle(layout, bucket))?
-}
+    /// widened.
+    pub(crate) fn narrow_metadata(
+        &self,
+        layout: &Layout,
+        bucket: &BucketRecord,
+    ) -> Option<NarrowCause> {
+        let is_narrow = metadata_replicas(layout, bucket) < replicas_needed(layout, bucket);
+        is_narrow.then(|| self.widening_obstacle(layout, bucket))?
+    }
 
-/// Returns what keeps the cluster from widening a narrow bucket, if anything does.
-fn widening_obstacle(&self, layout: &Layout, bucket: &BucketRecord) -> Option<NarrowCause> {
-let needed = replicas_needed(layout, bucket);
-let shared = layout.splits().shared().first().filter(|_| uses_shared_ranges(layout, bucket));
-let is_covered = shared.is_some_and(|it| usize::from(it.wanted_replicas) >= needed);
-let unsplit = if is_covered { 0 } else { unsplit_shards(layout, bucket) };
+    /// Returns what keeps the cluster from widening a narrow bucket, if anything does.
+    fn widening_obstacle(&self, layout: &Layout, bucket: &BucketRecord) -> Option<NarrowCause> {
+        let needed = replicas_needed(layout, bucket);
+        let shared =
+            layout.splits().shared().first().filter(|_| uses_shared_ranges(layout, bucket));
+        let is_covered = shared.is_some_and(|it| usize::from(it.wanted_replicas) >= needed);
+        let unsplit = if is_covered { 0 } else { unsplit_shards(layout, bucket) };
         let (reason, remedy) = if usize::from(metadata_replicas_wanted(bucket)) < needed {
             let reason = format!("the level {} fixes the quorum sizes", bucket.level);
             (reason, "quorate bucket set BUCKET --level strong")
@@ -100,21 +108,26 @@ let unsplit = if is_covered { 0 } else { unsplit_shards(layout, bucket) };
     pub(crate) fn range_findings(&self, layout: &Layout) -> Vec<Finding> {
         let mut narrow: BTreeMap<NarrowCause, Vec<String>> = BTreeMap::new();
         let nodes = layout.storage_nodes();
-let storage = layout.target().members().iter().filter(|member| member.capacity.owns());
-let is_all_up = storage.map(|member| member.node).all(|node| self.coordinator.is_live(node));
-let delay = match (self.repair.progress().paused, is_all_up) {
-(true, _) => ("repair is paused", "quorate repair resume"),
-(_, false) => ("widening waits for a node that is down", "start the nodes that are down"),
-_ => ("it is still being widened", "keep all nodes running; see 'quorate transfers'"),
-};
-for bucket in self.narrow_buckets(layout) {
-let (reason, remedy) = match replicas_for_codes(&bucket, nodes) > nodes {
-true => ("the cluster has too few nodes to keep a majority", "add a storage node"),
-false => delay,
-};
-let cause = self.widening_obstacle(layout, &bucket).unwrap_or_else(|| NarrowCause { reason: reason.to_owned(), remedy });
-narrow.entry(cause).or_default().push(bucket.name.to_string());
-}
+        let storage = layout.target().members().iter().filter(|member| member.capacity.owns());
+        let is_all_up =
+            storage.map(|member| member.node).all(|node| self.coordinator.is_live(node));
+        let delay = match (self.repair.progress().paused, is_all_up) {
+            (true, _) => ("repair is paused", "quorate repair resume"),
+            (_, false) => {
+                ("widening waits for a node that is down", "start the nodes that are down")
+            }
+            _ => ("it is still being widened", "keep all nodes running; see 'quorate transfers'"),
+        };
+        for bucket in self.narrow_buckets(layout) {
+            let (reason, remedy) = match replicas_for_codes(&bucket, nodes) > nodes {
+                true => ("the cluster has too few nodes to keep a majority", "add a storage node"),
+                false => delay,
+            };
+            let cause = self
+                .widening_obstacle(layout, &bucket)
+                .unwrap_or_else(|| NarrowCause { reason: reason.to_owned(), remedy });
+            narrow.entry(cause).or_default().push(bucket.name.to_string());
+        }
         let finding = |(NarrowCause { reason, remedy }, names): (NarrowCause, Vec<String>)| {
             let summary = format!(
                 "the metadata of {} survives fewer failures than the erasure-coded data, because \

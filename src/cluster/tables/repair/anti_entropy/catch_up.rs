@@ -33,8 +33,9 @@ impl Repair {
         let assignments =
             replication_factors.iter().map(|n| ReplicaAssignments::of(layout, partition, *n));
         // The rows of a sole holder are not served until a second join has merged them.
-let is_deferred = |it: &ReplicaAssignments| matches!(it.before[..], [only] if layout.absences().is_sole_holder(partition, only.node));
-let assignments: Vec<ReplicaAssignments> = assignments.filter(|it| it.seat(me).is_some() && !is_deferred(it)).collect();
+        let is_deferred = |it: &ReplicaAssignments| matches!(it.before[..], [only] if layout.absences().is_sole_holder(partition, only.node));
+        let assignments: Vec<ReplicaAssignments> =
+            assignments.filter(|it| it.seat(me).is_some() && !is_deferred(it)).collect();
         let before = layout
             .shift(partition)
             .map(|reassignment| &reassignment.before[..])

@@ -60,8 +60,8 @@ use quorate_base::types::NodeId;
 
 use super::bucket_view::SloppyBuckets;
 use super::message::{RepairOperation, RepairReply};
+use super::metrics;
 use super::service::{PartitionScope, Repair, unavailable, unexpected};
-use super::{local, metrics};
 
 /// The state that the driver of a partition retains between purges.
 #[derive(Default)]
@@ -215,7 +215,7 @@ impl Repair {
                 }
                 _ => horizon.into(),
             };
-        let trees = self.rows().scan_with(move |meta| local::read_trees(meta, partition)).await?;
+        let trees = self.tree_summary(partition).await?;
         let is_held_back =
             trees.tables_with_tombstones.iter().any(|table| watermarks.of(*table) < fence);
         Ok(Some(FencedPurge { watermarks, obstacle: obstacle.filter(|_| is_held_back) }))
@@ -238,7 +238,8 @@ impl Repair {
         let (me, peers) = (self.me(), self.coordinator.peers());
         let can_store = |node: &NodeId| {
             let is_written_off = scope.layout.absences().written_off.contains(node);
-replicas.contains(node) || (self.is_up(*node) && peers.takes_writes(*node) && !is_written_off)
+            replicas.contains(node)
+                || (self.is_up(*node) && peers.takes_writes(*node) && !is_written_off)
         };
         let (mut first, absent): (Vec<NodeId>, Vec<NodeId>) =
             members.iter().copied().filter(|node| *node != me).partition(can_store);

@@ -9,6 +9,9 @@
 //! - *The row also has a hint for a replica that was down.* The row is deleted together with its
 //!   last hint.
 //! - *The replicas purged the row long ago.* They acknowledge the row without storing it.
+//! - *The replicas have purged since this node left.* They hold every acknowledged write below their
+//!   watermark, so an older row is deleted without being sent. It could be an unacknowledged write
+//!   whose body was freed. The bytes of an extent that is still live are sent at any age.
 //! - *The node crashes during the handoff.* The remaining rows are compared again.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +19,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::join_all;
+use quorate_base::causality::HybridTime;
 use serde_bytes::ByteBuf;
 
 use crate::tables::replica::error::ReplicationError;
@@ -38,6 +42,13 @@ use super::service::{PartitionScope, Repair, unavailable, unexpected};
 
 /// The number of rows per push request. Each row may carry up to 16 KiB of inline data.
 const ROWS_PER_PUSH: usize = 32;
+
+/// What one replica holds in the key range of a page.
+struct ReplicaPage {
+    rows: BTreeMap<Bytes, RowDigest>,
+    /// The purge watermark of the table.
+    purged: HybridTime,
+}
 
 impl Repair {
     /// Hands off this node's non-owned rows of a partition and deletes them locally. Returns the
@@ -108,15 +119,22 @@ impl Repair {
         page: &RowPage,
     ) -> Result<BTreeMap<Bytes, BTreeSet<NodeId>>, ReplicationError> {
         let mut lacking: BTreeMap<Bytes, BTreeSet<NodeId>> = BTreeMap::new();
+        let mut replicas = Vec::new();
         for &target in scope.replica_set().owners(usize::from(tree.n)) {
-            let remote_rows = self.fetch_row_digests(scope, target, tree, start, page).await?;
+            replicas
+                .push((target, self.fetch_row_digests(scope, target, tree, start, page).await?));
+        }
+        // A replica that is joining or rebuilding has no watermark with which to reject a row.
+        let purged = replicas.iter().map(|(_, remote)| remote.purged).max().unwrap_or_default();
+        for (target, remote) in replicas {
+            let remote_page = ReplicaPage { purged, ..remote };
             let has = |row: &&RowDigest| {
-                let remote = remote_rows.get(&row.key);
+                let remote = remote_page.rows.get(&row.key);
                 remote.is_some_and(|remote| remote.digest == row.digest && !remote.missing)
             };
             let wanted: Vec<&RowDigest> = page.rows.iter().filter(|row| !has(row)).collect();
             for batch in wanted.chunks(ROWS_PER_PUSH) {
-                for key in self.push_rows(scope, target, tree, batch, &remote_rows).await? {
+                for key in self.push_rows(scope, target, tree, batch, &remote_page).await? {
                     lacking.entry(key).or_default().insert(target);
                 }
             }
@@ -132,7 +150,8 @@ impl Repair {
         tree: TreeId,
         start: &Bytes,
         page: &RowPage,
-    ) -> Result<BTreeMap<Bytes, RowDigest>, ReplicationError> {
+    ) -> Result<ReplicaPage, ReplicationError> {
+        let mut watermark = HybridTime::default();
         let (mut rows, mut from) = (BTreeMap::new(), Some(start.clone()));
         let last = page.rows.last().map(|row| row.key.clone());
         while let Some(first) = from.filter(|first| last.as_ref().is_some_and(|last| first <= last))
@@ -140,9 +159,10 @@ impl Repair {
             let leaves = ByteBuf::from(LeafSet::all().encode());
             let request = RepairOperation::Keys { tree, leaves, from: first.clone() };
             let (reply, bytes) = self.call(scope, target, request, Bytes::new()).await?;
-            let RepairReply::Keys { next, unflagged } = reply else {
+            let RepairReply::Keys { next, unflagged, purged } = reply else {
                 return Err(unexpected(&reply));
             };
+            watermark = purged;
             let is_forward = next.as_ref().is_none_or(|next| *next > first);
             let remote_rows = RowPage::decode(bytes, next).filter(|_| is_forward);
             let remote_rows = remote_rows.ok_or_else(|| {
@@ -156,7 +176,7 @@ impl Repair {
             }
             from = remote_rows.next;
         }
-        Ok(rows)
+        Ok(ReplicaPage { rows, purged: watermark })
     }
 
     /// Sends rows to one replica, with extent bytes before their rows. Returns the keys of the rows
@@ -167,16 +187,25 @@ impl Repair {
         target: NodeId,
         tree: TreeId,
         rows: &[&RowDigest],
-        remote_rows: &BTreeMap<Bytes, RowDigest>,
+        remote_page: &ReplicaPage,
     ) -> Result<Vec<Bytes>, ReplicationError> {
         let (replica, partition) = (self.coordinator.replica(), scope.partition);
         let (mut lacking, mut sent_keys) = (Vec::new(), Vec::new());
         let (mut pushed_rows, mut bytes) = (Vec::new(), BytesMut::new());
+        // The timestamp of a key with siblings describes only one of them.
+        let has_missed_purge = tree.table != TableId::Kv
+            && self.purge_watermarks(partition).of(tree.table) < remote_page.purged;
         for digest in rows {
             let Some(row) = RowKey::parse(tree.table, &digest.key) else { continue };
             let contents = replica.fetch(&row, partition, ReadDetail::RecordAndBytes).await?;
             let Some(record) = contents.record else { continue };
-            let remote = remote_rows.get(&digest.key);
+            let remote = remote_page.rows.get(&digest.key);
+            if has_missed_purge
+                && remote.is_none_or(|remote| remote.digest != digest.digest)
+                && replica.stamp_of(tree.table, &record)?.time <= remote_page.purged
+            {
+                continue;
+            }
             // An extent row is either live or deleted, so a different digest means that one side
             // has deleted the extent.
             let is_deleted = remote.is_some_and(|remote| remote.digest != digest.digest);

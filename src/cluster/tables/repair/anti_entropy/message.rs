@@ -202,6 +202,9 @@ pub(crate) enum RepairReply {
         next: Option<Bytes>,
         #[serde(default)]
         unflagged: bool,
+        /// The responder's purge watermark for the table, which earlier releases omit.
+        #[serde(default)]
+        purged: HybridTime,
     },
     /// The records for the first `examined` keys, with their inline bytes in the attachment. Rows
     /// that no longer exist are omitted. Corrupt rows are omitted too, and `corrupt` counts them.

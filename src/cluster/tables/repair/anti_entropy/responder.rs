@@ -285,7 +285,14 @@ impl Repair {
             RepairOperation::Journal { tree, leaves, from } => {
                 let page = self.journal_page(scope, tree, decode(&leaves)?, from).await?;
                 let entries = page.encode();
-                Ok((RepairReply::Keys { next: page.next, unflagged: false }, entries))
+                Ok((
+                    RepairReply::Keys {
+                        next: page.next,
+                        unflagged: false,
+                        purged: HybridTime::default(),
+                    },
+                    entries,
+                ))
             }
             RepairOperation::Sample { tree, leaves, keys } => {
                 let sample = self.sample(scope, tree, decode(&leaves)?, keys).await?;
@@ -315,7 +322,8 @@ impl Repair {
         });
         let (page, unflagged) = page.await?;
         let rows = page.encode();
-        Ok((RepairReply::Keys { next: page.next, unflagged }, rows))
+        let purged = self.purge_watermarks(scope.partition).of(tree.table);
+        Ok((RepairReply::Keys { next: page.next, unflagged, purged }, rows))
     }
 
     async fn records(

@@ -1,0 +1,120 @@
+//! Tests of metadata widening during a plan and with many buckets.
+
+use quorate_base::types::ByteCount;
+use quorate_catalog::ListObjects;
+use quorate_cluster::tables::{Level, OperatorCommand};
+use quorate_registry::settings::SettingsChange;
+use quorate_registry::shards;
+use quorate_topology::{DangerPolicy, StagedChange, is_range_plan};
+
+use super::{BUCKET, KEYS, TestCluster, id, with_cluster};
+
+impl TestCluster {
+    /// Registers the code 3+2 for a bucket, as its first erasure-coded object would.
+    async fn register_code(&self, name: &str) {
+        let change = SettingsChange::Code("3+2".parse().unwrap());
+        self.node(1).registry().change_settings(&self.named(name), change).await.unwrap();
+    }
+
+    fn has_replicas(&self, name: &str, count: usize) -> bool {
+        let (layout, bucket) = (self.layout(), self.named(name));
+        let mut index = shards(&bucket).into_iter().flat_map(|it| layout.partitions_of_shard(&it));
+        index.all(|it| layout.preference_list(it).owners(bucket.n.into()).len() == count)
+    }
+
+    async fn is_reported_narrow(&self) -> bool {
+        self.health_codes().await.iter().any(|code| code == "METADATA_NARROW")
+    }
+}
+
+#[test]
+fn bucket_is_widened_while_a_plan_runs_and_is_reported_until_then() {
+    with_cluster(5, None, async |harness| {
+        // The plan cannot finish while the node that it adds is down.
+        harness.start(6).await;
+        harness.stage(vec![StagedChange::Add { node: id(6).to_string() }]).await;
+        harness.node(1).repair.inventory(OperatorCommand::Pause).await.unwrap();
+        harness.node(1).topology.commit(DangerPolicy::Refused).await.unwrap();
+        harness.cluster.crash(id(6));
+        harness.sleep(15).await;
+
+        harness.register_code(BUCKET).await;
+        assert!(harness.is_reported_narrow().await);
+        harness.node(1).repair.inventory(OperatorCommand::Resume).await.unwrap();
+        harness.until("the bucket is wide", || harness.has_replicas(BUCKET, 5)).await;
+        harness.sleep(10).await;
+
+        assert!(harness.layout().course().goal.is_some() && !is_range_plan(&harness.layout()));
+        assert!(!harness.is_reported_narrow().await);
+        harness.start(6).await;
+        harness.until("the plan has finished", || !harness.is_moving()).await;
+        harness.assert_readable(KEYS).await;
+    });
+}
+
+#[test]
+fn many_buckets_share_ranges_and_further_ones_change_no_layout() {
+    with_cluster(5, None, async |harness| {
+        (1..=5).for_each(|it| harness.node(it).topology.set_sharing_threshold(16));
+        let is_stable = || !harness.is_moving() && !harness.layout().splits().needs_placement;
+        let add_coded = async |number: u32| {
+            harness.create_bucket(&format!("coded-{number}"), 3).await;
+            harness.register_code(&format!("coded-{number}")).await;
+        };
+        harness.create_bucket("single", 1).await;
+        harness.put_into("single", KEYS).await;
+        add_coded(0).await;
+        harness.until("one bucket is wide", || harness.has_replicas("coded-0", 5)).await;
+        assert!(harness.has_replicas(BUCKET, 3));
+
+        harness.register_code(BUCKET).await;
+        harness.until("ranges are shared", || harness.has_replicas(BUCKET, 5) && is_stable()).await;
+        let version = harness.layout().version();
+        for number in 1..40 {
+            add_coded(number).await;
+            assert!(harness.has_replicas(&format!("coded-{number}"), 5));
+        }
+        harness.sleep(10).await;
+        assert_eq!((harness.layout().version(), harness.layout().range_count()), (version, 16 + 8));
+        assert!(harness.has_replicas("single", 1) && !harness.is_reported_narrow().await);
+        harness.assert_readable_in("single", KEYS).await;
+
+        [4, 5].into_iter().for_each(|it| harness.cluster.crash(id(it)));
+        harness.sleep(10).await;
+        harness.assert_readable(KEYS).await;
+        let request = ListObjects { max: 1_000, ..ListObjects::default() };
+        let listed = harness.node(1).catalog.list_objects(&harness.bucket(), &request).await;
+        assert_eq!(listed.unwrap().entries.len(), KEYS.len());
+    });
+}
+
+#[test]
+fn buckets_leave_shared_ranges_that_do_not_suit_them() {
+    with_cluster(5, None, async |harness| {
+        (1..=5).for_each(|it| harness.node(it).topology.set_sharing_threshold(0));
+        for name in ["coded", "fixed"] {
+            harness.create_bucket(name, 3).await;
+        }
+        harness.register_code("coded").await;
+        harness
+            .until("ranges are shared", || harness.has_replicas("fixed", 5) && !harness.is_moving())
+            .await;
+        harness.put_into("fixed", KEYS).await;
+        harness.node(1).topology.stage_doubling().await.unwrap();
+        harness.node(1).topology.commit(DangerPolicy::Refused).await.unwrap();
+
+        harness.node(1).registry().set_level(&harness.named("fixed"), Level::All).await.unwrap();
+        // With this split size, a shard with one object is no longer small.
+        harness.cluster.set_split_size(ByteCount::kib(4));
+
+        let records = || (1..=5).map(|it| harness.records(it)).sum::<usize>();
+        harness
+            .until("both buckets have three replicas", || {
+                records() == 2 * 3 * KEYS.len() && !harness.is_moving()
+            })
+            .await;
+        assert!(harness.has_replicas("fixed", 3) && harness.has_replicas("coded", 5));
+        harness.assert_readable_in("fixed", KEYS).await;
+        harness.assert_readable(KEYS).await;
+    });
+}
