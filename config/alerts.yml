@@ -22,7 +22,7 @@ groups:
         expr: max without (instance) (quorate_healing_members{state="out"}) > 0
         for: 1d
         annotations:
-          summary: "Nodes that have been marked out for a day: {{ $value }}. They block tombstone purges, so start, remove or replace them."
+          summary: "Nodes that have been marked out for a day: {{ $value }}. Start, remove or replace them."
       - alert: QuorateNotHeard
         # Without metrics, none of the other rules can fire.
         expr: absent(quorate_disk_bytes)

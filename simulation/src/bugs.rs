@@ -53,6 +53,11 @@ const fn sites((name, about): Pair, first: u64, symptom: &'static str) -> Bug {
 /// The bugs that the code tests for with `has_bug`.
 pub const NAMED: &[Bug] = &[
     test(
+        ("write-off-passes-horizon", "The hint horizon ignores a member that is written off."),
+        ("healing", "absence::write_that_only_the_written_off_member_acknowledged_survives"),
+        "I2: a sloppy write is lost",
+    ),
+    test(
         (
             "sole-holder-ignored",
             "A replica serves rows whose only copy is on a member that is out.",

@@ -101,7 +101,12 @@ impl Topology {
     /// Returns false while this node has rows from before it was marked out that must be dealt with
     /// first.
     fn may_copy(&self, layout: &Layout, partition: Partition) -> bool {
-        !self.is_written_off(layout) && !layout.absences().is_sole_holder(partition, self.me())
+        // The second join cannot start until a first replica that is out has been replaced.
+        let is_replacing = || {
+            layout.preference_list(partition).owners(1).iter().all(|it| layout.course().is_out(*it))
+        };
+        !self.is_written_off(layout)
+            && (!layout.absences().is_sole_holder(partition, self.me()) || is_replacing())
     }
 
     fn record_precopy(

@@ -17,7 +17,7 @@ from membership import (
     wait_until_moved,
 )
 
-CONFIG = '[repair]\nout_after = "2s"\nin_after = "2s"\n\n[classes.STANDARD_IA]\ncode = "2+1"\n'
+CONFIG = '[repair]\nout_after = "2s"\nin_after = "2s"\nrebuild_after = "1s"\n\n[classes.STANDARD_IA]\ncode = "2+1"\n'
 
 
 def member(via, name):
@@ -49,6 +49,8 @@ def test_redundancy_is_restored_and_the_returning_node_resurrects_nothing(small_
     wait_for(first, lambda: set(findings(first)) == {"NODE_DOWN", "NODE_OUT"})
     assert all(sorted(names) == ["n1", "n2", "n3"] for names in replica_names(first))
     assert "DOWN, out" in first.cli("node", "list").stdout
+    wait_for(first, lambda: "n4: it is written off" in first.cli("node", "list").stdout)
+    assert "it will be rebuilt if it returns" in findings(first)["NODE_OUT"]["summary"]
     deleted = {key: bodies.pop(key) for key in [*list(bodies)[:10], "coded-0"]}
     for key in deleted:
         client.delete_object(Bucket="data", Key=key)
@@ -59,7 +61,8 @@ def test_redundancy_is_restored_and_the_returning_node_resurrects_nothing(small_
     assert read_all(first, "data", bodies) == {200}
     wait_for(first, lambda: "HEALING_BLOCKED" in findings(first))
     assert "there is no spare node" in findings(first)["HEALING_BLOCKED"]["summary"]
-    wait_for(first, lambda: first.metric("quorate_healing_members") == 2)
+    # One member is blocked, and the other is both out and written off.
+    wait_for(first, lambda: first.metric("quorate_healing_members") == 3)
 
     # The period keeps the third node from being exchanged for the fourth while it restarts.
     first.cli("node", "maintenance", "n3", "--for", "1h")

@@ -3,6 +3,7 @@
 
 mod anti_entropy;
 mod whole_cluster;
+mod widening;
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -8,6 +8,9 @@
 //! 2. When the member returns or is abandoned, the replacement joins once more, with that member
 //!    as its predecessor. This is an ordinary join, which transfers the rows or records their loss.
 //!
+//! If the joining replica is the member that is out, its source becomes a sole holder as well,
+//! because either of them may have the only copy of a row.
+//!
 //! # Invariants
 //!
 //! 1. Each part starts an epoch, so no coordinator can mistake the missing rows for absent keys.
@@ -82,6 +85,7 @@ impl Topology {
         next.course.word = self.layout_nonce();
         let epoch =
             Epoch::of(LayoutVersion(layout.version().0.saturating_add(1)), next.course.word);
+        let is_absent = |node: &NodeId| course.is_out(*node) && !responds(*node);
         let widest = factors.last().copied().unwrap_or(1);
         for (&partition, state) in &mut next.course.shifts {
             if state.before.is_empty() {
@@ -92,8 +96,8 @@ impl Topology {
                 }
             } else if let Some(source) = only_source(layout, partition)
                 && (partition.is_range() || factors.contains(&1))
-                && course.is_out(source)
-                && !responds(source)
+                && (is_absent(&source)
+                    || layout.preference_list(partition).owners(1).iter().all(is_absent))
                 && absences.sole_holders.insert((partition, source))
             {
                 probe::sometimes("a member that is out becomes a sole holder");

@@ -65,6 +65,15 @@ pub(crate) enum BackgroundTransfers {
     All,
 }
 
+/// What happens to the replica that leaves in the first change, which is a member that is out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Absence {
+    /// In the next epoch, its replacement joins again and may use it as a source.
+    SecondJoin,
+    /// Purges do not wait for its handoff.
+    WrittenOff,
+}
+
 /// The configuration of one model run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
@@ -94,6 +103,7 @@ pub(crate) struct Plan {
     /// A competing replica set for the last epoch, which one metadata voter accepted but which was
     /// never decided.
     pub(crate) rival: Option<Vec<u8>>,
+    pub(crate) absence: Option<Absence>,
     pub(crate) fault: Option<Fault>,
 }
 
@@ -117,6 +127,7 @@ impl Plan {
             dead: 0,
             watermark: None,
             rival: None,
+            absence: None,
             fault: None,
         }
     }
@@ -191,6 +202,16 @@ pub(crate) fn forced(before: &ReplicaAssignments, replicas: &[u8]) -> ReplicaAss
     }
 }
 
+/// Returns the assignments in which the replica that joined last joins again, with the same sources.
+pub(crate) fn second_join(now: &ReplicaAssignments) -> ReplicaAssignments {
+    let mut next =
+        ReplicaAssignments { epoch: epoch_after(now, PROPOSER_NONCES[0]), ..now.clone() };
+    for assignment in next.owners.iter_mut().filter(|it| it.since == now.epoch) {
+        assignment.since = next.epoch;
+    }
+    next
+}
+
 macro_rules! faults {
     ($($(#[$doc:meta])* $name:ident,)+) => {
         /// A planted fault, which breaks one reconfiguration rule.
@@ -250,4 +271,6 @@ faults! {
     BucketFactorUsed,
     /// A narrowed range lists only as many previous replicas as it has replicas now.
     PreviousReplicasTruncated,
+    /// A replica discards its own state when it joins a second time.
+    SecondJoinStartsEmpty,
 }

@@ -7,7 +7,8 @@
 use crate::plan::{Op, Start, blind, delete, put, read, swap};
 
 use super::plan::{
-    BackgroundTransfers, Fault, Plan, PlannedOperation, WIPED, during, in_any_epoch, majorities,
+    Absence, BackgroundTransfers, Fault, Plan, PlannedOperation, WIPED, during, in_any_epoch,
+    majorities,
 };
 
 /// Returns two competing writes: a swap with a fast clock in the first epoch, and a put in any
@@ -32,6 +33,7 @@ pub(crate) fn plans() -> Vec<Plan> {
     plans.extend(other_replica_counts());
     plans.extend(widening_and_narrowing());
     plans.extend(former_replicas());
+    plans.extend(absent_members());
     plans
 }
 
@@ -237,6 +239,25 @@ fn former_replicas() -> Vec<Plan> {
     ]
 }
 
+/// Returns plans in which the replica that leaves is a member that is out.
+fn absent_members() -> Vec<Plan> {
+    let replicas: &[&[u8]] = &[&[1, 2, 3], &[1, 2, 4], &[1, 2, 4]];
+    let writes = [during(1, swap(1, 3).at((5, 5))), during(2, blind(2).at((3, 3)))];
+    let deletion = [in_any_epoch(delete().at((3, 3)))];
+    vec![
+        with_riskiest_holders(Plan {
+            absence: Some(Absence::SecondJoin),
+            ..Plan::new("an absent member is a source again", replicas, &writes)
+        }),
+        Plan {
+            absence: Some(Absence::WrittenOff),
+            watermark: Some(3),
+            transfers: BackgroundTransfers::Handoffs,
+            ..Plan::new("an absent member is written off", &replicas[..2], &deletion)
+        },
+    ]
+}
+
 /// Each planted fault and the name of the plan that detects it.
 pub(crate) const FAULTS: &[(Fault, &str)] = &[
     (Fault::NewcomerCounts, "one seat moves, put"),
@@ -261,4 +282,5 @@ pub(crate) const FAULTS: &[(Fault, &str)] = &[
     (Fault::DropBeforeProof, "a former owner drops its copy"),
     (Fault::PurgeWhileMoving, "a former owner's write, a purge"),
     (Fault::FloorLeftBehind, "a delete is purged"),
+    (Fault::SecondJoinStartsEmpty, "an absent member is a source again"),
 ];

@@ -24,7 +24,8 @@ use crate::plan::{Content, Edit, Start, node, number};
 use crate::world::SAFETY_PROPERTY;
 
 use super::plan::{
-    BackgroundTransfers, Fault, ModelRules, PROPOSER_NONCES, Plan, WIPED, disk, epoch_after, forced,
+    Absence, BackgroundTransfers, Fault, ModelRules, PROPOSER_NONCES, Plan, WIPED, disk,
+    epoch_after, forced, second_join,
 };
 
 /// The name of the property that every plan must reach in some state.
@@ -240,6 +241,11 @@ impl Plan {
                 now.next(&proposed, &progress, epoch_after(now, PROPOSER_NONCES[0])).ok()?
             }
         };
+        match self.absence {
+            Some(Absence::SecondJoin) if at == 2 => next = second_join(now),
+            Some(Absence::WrittenOff) => next.leaving.clear(),
+            _ => {}
+        }
         if self.has_fault(Fault::PreviousReplicasTruncated) {
             next.before.truncate(next.owners.len());
         }
@@ -403,6 +409,12 @@ impl Plan {
             || known
         {
             return self.slow.then_some(());
+        }
+        if self.has_fault(Fault::SecondJoinStartsEmpty)
+            && epoch == 2
+            && at.replica.merged().is_empty()
+        {
+            at.acceptor = Acceptor::default();
         }
         let voted = self.counts(at);
         let agree =

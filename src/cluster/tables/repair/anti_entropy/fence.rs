@@ -53,7 +53,7 @@ use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::node_context::CLOCK_DRIFT_MAX;
 use crate::tables::replica::purge_watermarks::PurgeWatermarks;
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
 use quorate_base::env::{Monotonic, deadline_in, probe};
 use quorate_base::ring::{Epoch, Partition};
 use quorate_base::types::NodeId;
@@ -197,7 +197,10 @@ impl Repair {
             let name = peers.name_of(*down);
             return Err(unavailable(format!("node {name} is down and is a replica")));
         }
-        let members: Vec<NodeId> = scope.layout.members().iter().map(|it| it.node).collect();
+        let mut members: Vec<NodeId> = scope.layout.members().iter().map(|it| it.node).collect();
+        if has_bug("write-off-passes-horizon") {
+            members.retain(|node| !scope.layout.absences().written_off.contains(node));
+        }
         let FenceResponses { confirming, obstacle } =
             self.fence_members(scope, (&members, replicas), fence).await?;
         let key = (partition, scope.epoch());
