@@ -41,7 +41,7 @@ CLUSTER := scripts/local-cluster.sh
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	sites sites-stop sites-clean site-kill site-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
-	benchmark-events benchmark-kv benchmark-metadata benchmark-placement benchmark-tenants \
+	benchmark-events benchmark-kv benchmark-large-node benchmark-metadata benchmark-placement benchmark-tenants \
 	e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package image-test
 
@@ -159,6 +159,11 @@ benchmark-events: release ## Compare the CPU time of a PUT with and without a no
 benchmark-kv: export QUORATE_BIN := $(RELEASE)/release/quorate
 benchmark-kv: release ## Compare the key-value API with etcd on three local nodes each; needs Go (KV_ARGS="--concurrency 128")
 	benchmarks/kv.py $(KV_ARGS)
+
+benchmark-large-node: build ## Measure a node with 12 disks and 10 million extents; needs 5 GB (LARGE_NODE_ARGS="--previous BINARY")
+	@$(BUILD) build --release --locked --workspace --example node-benchmark $(FEATURES)
+	benchmarks/large_node.py --program $(CARGO_TARGET_DIR)/release/quorate \
+		--loader $(CARGO_TARGET_DIR)/release/examples/node-benchmark $(LARGE_NODE_ARGS)
 
 benchmark-metadata: deps ## Measure one metadata store with 50 million rows; needs 7 GB (METADATA_ARGS="--objects 1000000")
 	@$(BUILD) build --release --locked --workspace --example metadata-benchmark $(FEATURES)

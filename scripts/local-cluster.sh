@@ -132,7 +132,8 @@ start_node() {
 wait_live() {
     local i=$1 k
     for ((k = 0; k < PATIENCE; k++)); do
-        healthy "$i" live && return 0
+        # A starting node is already live, but serves its metrics only once all its ports are open.
+        curl --noproxy '*' -fs -m 2 -o /dev/null "http://127.0.0.1:$(port "$i" 1)/metrics" && return 0
         if [[ -s "$(folder "$i")/pid" ]] && ! running "$i" >/dev/null; then
             tail -n 5 "$(folder "$i")/log" >&2
             fail "node $i exited; see $(folder "$i")/log"

@@ -305,12 +305,13 @@ impl Cluster {
         self.wait_for(probe, number, "/health/ready").await
     }
 
-    /// Waits until node `number` passes its liveness check. The node does not have to be a member.
+    /// Waits until node `number` has opened all its ports. The node does not have to be a member.
     ///
     /// # Errors
     /// Returns the same errors as [`Cluster::wait_ready`].
     pub async fn wait_live(&mut self, probe: &Client, number: usize) -> anyhow::Result<()> {
-        self.wait_for(probe, number, "/health/live").await
+        // The liveness check already succeeds while the node is starting.
+        self.wait_for(probe, number, "/metrics").await
     }
 
     async fn wait_for(&mut self, probe: &Client, number: usize, path: &str) -> anyhow::Result<()> {

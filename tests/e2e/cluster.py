@@ -157,15 +157,19 @@ token = "{self.cluster.token}"
         return self.process is not None and self.process.poll() is None
 
     def healthy(self, what):
+        return self.responds(f"/health/{what}")
+
+    def responds(self, path: str) -> bool:
         try:
-            with urllib.request.urlopen(f"{self.admin_url}/health/{what}", timeout=2) as answer:
+            with urllib.request.urlopen(f"{self.admin_url}{path}", timeout=2) as answer:
                 return answer.status == 200
         except OSError:
             return False
 
     def wait(self, what, patience=PATIENCE_SECONDS):
         until(
-            lambda: self.healthy(what),
+            # A starting node is already live, but serves its metrics only once all its ports are open.
+            lambda: self.healthy(what) and (what != "live" or self.responds("/metrics")),
             patience,
             lambda: f"node {self.number} is not {what}; {self.tail()}",
             lambda: self.must_be_alive(),

@@ -81,7 +81,7 @@ spec:
           readinessProbe:
             httpGet: { path: /health/ready, port: admin }
             periodSeconds: 5
-          # The startup probe allows 10 minutes, so that a node with a long recovery is not killed.
+          # A node is live before it reads any data, so no probe ends a long recovery.
           startupProbe:
             httpGet: { path: /health/live, port: admin }
             periodSeconds: 5

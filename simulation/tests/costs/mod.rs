@@ -2,6 +2,7 @@
 //! that size, and fail if the counts grow (I16).
 
 mod anti_entropy;
+mod segments;
 mod whole_cluster;
 mod widening;
 

@@ -61,12 +61,15 @@ pub(super) struct UsageState {
     open_extents: u64,
 }
 
+#[derive(Default)]
 pub(super) struct PinnedExtent {
     pin_count: usize,
     /// The runs whose bytes are counted as live.
     pub(super) counted: Runs,
     /// The number of the extent's journal entry, if a batch may carry one.
     entry: Option<u64>,
+    /// Whether a batch that carries no totals may change the row.
+    is_announced: bool,
 }
 
 /// A guard that pins an extent until it is dropped.
@@ -85,6 +88,7 @@ impl UsageState {
     /// Adds the journal entry of a pinned extent to `batch`.
     fn journal(&mut self, key: FragmentKey, batch: &mut Batch) {
         let Some(pinned) = self.pinned.get_mut(&key) else { return };
+        pinned.is_announced = true;
         let number = *pinned.entry.get_or_insert_with(|| self.stored.open_entry());
         self.stored.put_entry(number, key, &pinned.counted, batch);
     }
@@ -93,8 +97,8 @@ impl UsageState {
     /// extent restores the count.
     fn count(&mut self, key: FragmentKey, runs: &Runs, batch: &mut Batch) {
         let Some(pinned) = self.pinned.get_mut(&key) else { return };
-        if pinned.entry.is_some() {
-            // A pending deletion states which runs the totals include, so those must not change.
+        if pinned.is_announced {
+            // A pending deletion relies on the runs that the totals include, so those must stay.
             self.journal(key, batch);
             return;
         }
@@ -138,7 +142,7 @@ impl UsageTracker {
             other => other?,
         };
         let released = journal.keys().copied().collect();
-        let unpinned = |(key, counted)| (key, PinnedExtent { pin_count: 0, counted, entry: None });
+        let unpinned = |(key, counted)| (key, PinnedExtent { counted, ..<_>::default() });
         let pinned = journal.into_iter().map(unpinned).collect();
         let state = Mutex::new(UsageState { totals, stored, pinned, released, open_extents: 0 });
         let tracker = Self { disk, meta, writing: Mutex::default(), state };
@@ -216,7 +220,11 @@ impl UsageTracker {
     /// Adds the deletion of an extent to `batch`, and pins the extent against compaction until the
     /// batch is written or dropped.
     pub(super) fn delete_extent(self: &Arc<Self>, key: FragmentKey, batch: &mut Batch) {
-        self.announce_change(key, batch);
+        let mut state = self.pin_for_batch(key, batch);
+        // An extent is deleted from every disk, but only one disk has bytes to account for.
+        if state.pinned.get(&key).is_some_and(|pinned| pinned.counted.chunks() > 0) {
+            state.journal(key, batch);
+        }
         batch.delete(Family::Chunks, chunks_key(key, self.disk));
         batch.delete(Family::Fresh, extent_key(key));
     }
@@ -224,11 +232,20 @@ impl UsageTracker {
     /// Prepares `batch` for a change to an extent's index row. The totals follow once the batch has
     /// been written and dropped, or at the next start.
     pub(super) fn announce_change(self: &Arc<Self>, key: FragmentKey, batch: &mut Batch) {
+        self.pin_for_batch(key, batch).journal(key, batch);
+    }
+
+    fn pin_for_batch<'a>(
+        self: &'a Arc<Self>,
+        key: FragmentKey,
+        batch: &mut Batch,
+    ) -> MutexGuard<'a, UsageState> {
         self.settle(SETTLED_PER_DELETE);
         let mut state = self.state.lock();
         self.pin(&mut state, key);
-        state.journal(key, batch);
+        state.pinned.entry(key).and_modify(|pinned| pinned.is_announced = true);
         batch.attach_guard(Arc::new(ExtentPin { usage: Arc::clone(self), key }));
+        state
     }
 
     /// Deletes the index row of an extent that has no extent record. Returns false if it has a
@@ -255,9 +272,8 @@ impl UsageTracker {
     /// byte count stays exact even if other writers change the row in the meantime.
     fn pin(&self, state: &mut UsageState, key: FragmentKey) {
         let pinned = state.pinned.entry(key).or_insert_with(|| PinnedExtent {
-            pin_count: 0,
             counted: self.runs(key).unwrap_or_default(),
-            entry: None,
+            ..PinnedExtent::default()
         });
         pinned.pin_count += 1;
     }

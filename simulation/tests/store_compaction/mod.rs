@@ -1,6 +1,9 @@
 //! Compaction tests: compaction reclaims space and loses no data under power failures, races,
 //! corruption and full disks.
 
+mod ageing;
+mod totals;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::Pin;
@@ -70,7 +73,7 @@ impl Tasks for TestTasks {
     }
 }
 
-fn tasks() -> Arc<dyn Tasks> {
+pub(crate) fn tasks() -> Arc<dyn Tasks> {
     Arc::new(TestTasks::new())
 }
 
@@ -936,7 +939,7 @@ async fn extent_rewritten_during_forget_unsealed_is_preserved() {
 async fn undecodable_row_prevents_segment_removal() {
     let (disk, meta, log, _) = with_forgotten(&[1, 2, 3, 4, 5]).await;
     let mut batch = Batch::new();
-    let key = [[9; 16].as_slice(), &[0], DISK.as_bytes()].concat();
+    let key = [[3; 16].as_slice(), &[0], DISK.as_bytes()].concat();
     batch.put(Family::Chunks, key, Bytes::from_static(b"from a later release"));
     meta.write(&[batch], Durability::Synced).unwrap();
     let before = bytes_on(&disk);
@@ -945,7 +948,7 @@ async fn undecodable_row_prevents_segment_removal() {
 
     assert!(matches!(rejected, Err(StoreError::Damaged { .. })), "{rejected:?}");
     assert_eq!(bytes_on(&disk), before);
-    forget(&log, &meta, 9).await.unwrap();
+    forget(&log, &meta, 3).await.unwrap();
     assert!(compact_all(&log).await.unwrap().freed_bytes > 0);
 }
 
@@ -1000,7 +1003,7 @@ async fn index_lookup_runs_on_a_blocking_thread() {
 }
 
 #[tokio::test]
-async fn the_index_is_read_twice_for_several_segments() {
+async fn several_segments_are_compacted_without_a_scan_of_the_index() {
     let (disk, meta, log, mut expected) = with_forgotten(&[1, 2, 5, 6]).await;
     drop(log);
     let racing = RacingMeta::watching(3, &meta);
@@ -1010,7 +1013,7 @@ async fn the_index_is_read_twice_for_several_segments() {
     let report = log.compact(limits()).await.unwrap();
 
     assert_eq!((report.step, report.segments), (CompactionStep::Removed, vec![1, 2]));
-    assert_eq!(racing.scans.load(Ordering::Relaxed) - before, 2);
+    assert_eq!(racing.scans.load(Ordering::Relaxed) - before, 0);
     forget_some(&log, &meta, &[7], &mut expected).await;
     compact_and_verify(&log, &expected, "compacted together").await;
 }
