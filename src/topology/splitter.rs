@@ -32,7 +32,7 @@ use quorate_registry::{bucket_of, shards};
 use super::proposal::TopologyError;
 use super::range_size;
 use super::service::Topology;
-use super::widening::{WIDENING_RANGES_MAX, metadata_replicas_wanted};
+use super::widening::{metadata_replicas_wanted, spare_ranges};
 
 /// The default size at which an index shard or a range is split.
 pub const DEFAULT_SPLIT_SIZE: ByteCount = ByteCount(1 << 30);
@@ -188,7 +188,7 @@ impl Topology {
         let outgrown = sized.iter().filter(|(led, bytes)| {
             *bytes >= split_size / SMALL_DIVISOR && led.has_surplus_replicas(layout)
         });
-        let outgrown = outgrown.take(WIDENING_RANGES_MAX.saturating_sub(layout.range_count()));
+        let outgrown = outgrown.take(spare_ranges(layout));
         state
             .pending
             .extend(outgrown.map(|(led, _)| PendingChange::LeaveSharedRange { led: led.clone() }));

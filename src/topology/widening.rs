@@ -60,6 +60,13 @@ pub fn uses_shared_ranges(layout: &Layout, bucket: &BucketRecord) -> bool {
         && unsplit_shards(layout, bucket) > 0
 }
 
+/// Returns the number of further ranges that small buckets may get. Shared ranges reduce this
+/// allowance and the reserve for splits equally.
+#[must_use]
+pub fn spare_ranges(layout: &Layout) -> usize {
+    (WIDENING_RANGES_MAX + layout.splits().shared().len() / 2).saturating_sub(layout.range_count())
+}
+
 fn has_shared_id(bucket: &BucketRecord) -> bool {
     bucket.id.as_bytes()[0] != UNSHARED_PREFIX
 }
@@ -115,7 +122,7 @@ impl Widening {
     /// Finds the changes for these buckets. Buckets share ranges beyond `threshold` widened shards.
     pub(super) fn of(layout: &Layout, buckets: &[Arc<BucketRecord>], threshold: usize) -> Self {
         let (mut widening, width) = (Self::default(), shared_width(layout, buckets, threshold));
-        let mut ranges = layout.range_count();
+        let mut spare = spare_ranges(layout);
         for bucket in buckets {
             let (n, wanted) = (bucket.n, metadata_replicas_wanted(bucket));
             widening.resize(own_shards(layout, bucket), n, wanted);
@@ -127,8 +134,8 @@ impl Widening {
                 _ => wanted == n,
             };
             let added = unsplit_shards(layout, bucket);
-            if added > 0 && (must_leave || (!is_served && ranges + added <= WIDENING_RANGES_MAX)) {
-                ranges += added;
+            if added > 0 && (must_leave || (!is_served && added <= spare)) {
+                spare = spare.saturating_sub(added);
                 let unsplit =
                     shards(bucket).into_iter().filter(|it| layout.splits().shard(it).is_none());
                 widening.shards.extend(unsplit.map(|routing| ShardChange { routing, n, wanted }));

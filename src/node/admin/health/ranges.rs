@@ -11,7 +11,8 @@ use quorate_cluster::membership::facts::SCALING_REVISION;
 use quorate_cluster::tables::ReplicaSet;
 use quorate_registry::{BucketRecord, shards};
 use quorate_topology::{
-    WIDENING_RANGES_MAX, metadata_replicas_wanted, own_shards, unsplit_shards, uses_shared_ranges,
+    WIDENING_RANGES_MAX, metadata_replicas_wanted, own_shards, spare_ranges, unsplit_shards,
+    uses_shared_ranges,
 };
 
 use super::codes::HealthCode;
@@ -95,7 +96,7 @@ impl Node {
             (reason, "quorate bucket set BUCKET --level strong")
         } else if let Ok(Some(name)) = self.coordinator.member_below(SCALING_REVISION) {
             (format!("node {name} runs an earlier release"), "upgrade all nodes")
-        } else if unsplit > 0 && layout.range_count() + unsplit > WIDENING_RANGES_MAX {
+        } else if unsplit > spare_ranges(layout) {
             let reason = format!("widening stops at {WIDENING_RANGES_MAX} ranges in the cluster");
             (reason, "delete erasure-coded buckets that are no longer needed")
         } else {
