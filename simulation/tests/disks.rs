@@ -375,6 +375,7 @@ async fn retiring_a_disk_survives_a_power_failure_at_every_step() {
                 (15, 15),
                 "step {steps}"
             );
+            assert_eq!(disks.figures().live_bytes, 15 * 2 * 940, "step {steps}");
             if !retire_acknowledged {
                 disks.retire(directory).await.unwrap();
             }
