@@ -2,6 +2,8 @@
 //! that size, and fail if the counts grow (I16).
 
 mod anti_entropy;
+mod fetches;
+mod reads;
 mod segments;
 mod whole_cluster;
 mod widening;
