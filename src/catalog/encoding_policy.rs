@@ -58,7 +58,7 @@ pub(super) enum Mismatch {
 pub(super) struct ExtentForm {
     pub(super) code: Option<Code>,
     /// The number of chunks, capped at the maximum number of data fragments of any code.
-    chunks: u64,
+    pub(super) chunks: u64,
     pub(super) medium: Medium,
 }
 
@@ -151,10 +151,7 @@ impl EncodingPolicy {
         self.media.0.get(&class).copied()
     }
 
-    /// Returns whether the extents of any class are moved between media.
-    pub(super) fn has_media(&self) -> bool {
-        !self.media.0.is_empty()
-    }
+
 
     /// Returns the code to which long extents of `class` are re-encoded.
     pub(super) fn code(&self, class: StorageClass) -> Option<Code> {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::{decode_message, encode_message};
@@ -13,17 +12,11 @@ use quorate_cluster::tables::{Coordinator, Revision};
 use quorate_network::net::{Message, PeerError};
 use quorate_registry::{KeyName, REGISTRY_SERVICE};
 
+use super::jobs::RowCursor;
 use super::error::CatalogError;
 use super::key_generation::KeyGeneration;
 
-/// A position in a scan of one node's rows.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct RowCursor {
-    /// The index into the list of tables that hold wrapped keys.
-    pub(super) table: u8,
-    /// The first stored key to visit.
-    pub(super) key: Bytes,
-}
+
 
 /// The numbers of records that cannot be decrypted without a key generation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -12,8 +12,6 @@
 //! # Failure cases
 //! - *Objects were deleted or overwritten since the count.* The gateway recounts before it rejects
 //!   a write.
-//! - *A bucket has very many objects.* It is counted less often, so counting takes a small share of
-//!   the time. A write waits for a recount only if it would otherwise be rejected.
 //! - *A replica is still catching up, or its range has moved.* The gateway queries the next replica.
 //! - *A replica does not respond.* Its last reported usage applies, or zero if it never reported.
 //!   An unavailable count does not cause a write to be rejected.
@@ -55,6 +53,9 @@ const RECOUNT_DELAY: Duration = Duration::from_millis(500);
 /// the replicas that were not part of their quorums.
 const REPLICATION_DELAY: Duration = Duration::from_millis(100);
 
+/// The maximum number of segments that are queried at once, so that a response fits in a message.
+const SEGMENTS_PER_QUERY: usize = 4_096;
+
 /// A segment, and the live replicas that have not been queried for it yet.
 type PendingCount = (CountedKeys, std::vec::IntoIter<NodeId>);
 
@@ -66,6 +67,8 @@ pub struct BucketCounts {
     pub usage: Usage,
     /// The part of `usage.objects` that belongs to the key-value API.
     pub values: StorageAmount,
+/// The size of the object versions of each storage class, in declaration order.
+pub class_bytes: [u64; 8],
     /// Whether every shard was counted. Otherwise the amounts are lower bounds.
     pub is_complete: bool,
 }
@@ -193,7 +196,7 @@ impl Catalog {
         }
         while !pending.is_empty() {
             let mut by_node: BTreeMap<NodeId, Vec<PendingCount>> = BTreeMap::new();
-            for (keys, mut replicas) in std::mem::take(&mut pending) {
+            for (keys, mut replicas) in pending.split_off(pending.len().saturating_sub(SEGMENTS_PER_QUERY)) {
                 match replicas.next() {
                     Some(node) => by_node.entry(node).or_default().push((keys, replicas)),
                     None => responses.push((keys, None)),
@@ -219,7 +222,7 @@ impl Catalog {
     ) -> Vec<(PendingCount, CountResult)> {
         let segments = counts.iter().map(|(keys, _)| keys.clone()).collect();
         let counted = match node == self.coordinator.context().node {
-            true => Ok(self.usage_cache.count_local(&self.coordinator, segments, age_max).await),
+            true => Ok(self.usage_cache.count_local(self, segments, age_max).await),
             false => self.count_remote(node, segments, age_max).await,
         };
         let counted = counted.unwrap_or_else(|error| {
@@ -270,22 +273,26 @@ impl Catalog {
     /// Returns a bucket's contents from counts that may be a few seconds old.
     #[doc(hidden)]
     pub async fn recent_counts_of(&self, bucket: &Arc<BucketRecord>) -> BucketCounts {
-        self.count_bucket(bucket, COUNT_AGE_MAX).await
+        self.count_buckets(std::slice::from_ref(bucket), COUNT_AGE_MAX).await
     }
 
     /// Returns a bucket's current contents.
     #[doc(hidden)]
     pub async fn counts_of(&self, bucket: &Arc<BucketRecord>) -> BucketCounts {
-        self.count_bucket(bucket, Duration::ZERO).await
+        self.count_buckets(std::slice::from_ref(bucket), Duration::ZERO).await
     }
 
-    async fn count_bucket(&self, bucket: &Arc<BucketRecord>, age_max: Duration) -> BucketCounts {
-        let responses = self.query_usage(std::slice::from_ref(bucket), age_max).await;
+    /// Returns the contents of all buckets from counts that may be a few seconds old.
+#[doc(hidden)]
+pub async fn cluster_counts(&self) -> BucketCounts { self.count_buckets(&self.registry.buckets(), COUNT_AGE_MAX).await }
+
+async fn count_buckets(&self, buckets: &[Arc<BucketRecord>], age_max: Duration) -> BucketCounts {
+let responses = self.query_usage(buckets, age_max).await;
         let counts = || responses.iter().filter_map(|(_, counted)| *counted);
         BucketCounts {
             usage: counts().map(ShardUsage::usage).sum(),
             values: counts().map(|counted| counted.values).sum(),
-            is_complete: counts().count() == responses.len(),
+            class_bytes: std::array::from_fn(|class| counts().map(|it| it.class_bytes[class]).fold(0, u64::saturating_add)), is_complete: counts().count() == responses.len(),
         }
     }
 

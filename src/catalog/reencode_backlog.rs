@@ -1,33 +1,21 @@
-//! In-memory state that the re-encoding job shares with the rest of the node: the forms of recently
-//! written extents, and the remaining work in each index shard. A *form* is either replication or a
-//! specific erasure code. A restarted node rebuilds this state by counting again.
+//! In-memory state that the re-encoding job shares with the rest of the node: the codes of recently
+//! written extents, and the remaining work in each index shard. A restarted node rebuilds this state
+//! from the job index.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
 use quorate_base::ring::{LayoutVersion, ShardSegment};
-use quorate_base::types::{BucketId, ByteCount, Code, Medium};
+use quorate_base::types::{BucketId, Code};
 use quorate_registry::bucket_of;
-use quorate_registry::settings::{StorageAmount, StorageClass};
+use quorate_registry::settings::{StorageAmount};
 
-use super::encoding_policy::{ExtentForm, Mismatch};
-use super::rows::{BodyLocation, StoredObject};
+use super::encoding_policy::{Mismatch};
+use super::rows::{BodyLocation};
 
-/// The form of a body that a locally written record references. A shard has at most a few hundred
-/// distinct values.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum WrittenForm {
-    /// An extent of an object.
-    Extent(StorageClass, ExtentForm),
-    /// A manifest, whose extents are unknown until it is read.
-    Manifest(StorageClass),
-    /// An erasure-coded extent of a part. Its storage class is stored only in the upload's record.
-    Part(Code),
-}
+
 
 /// The counts of one shard's objects that do not match their storage class, grouped by their most
 /// urgent mismatch.
@@ -75,13 +63,8 @@ pub(super) struct ShardStatus {
 /// The shared re-encoding state of one node.
 #[derive(Default)]
 pub(super) struct ReencodeBacklog {
-    /// The value of `store.attached_max`. It is unset until the catalog exists, because the write
-    /// hook is created first.
-    pub(super) small_body_max: OnceLock<ByteCount>,
-    /// Whether storage classes select media, so that even a small body can differ from its class.
-    pub(super) has_media: AtomicBool,
-    /// The forms written to each index shard since the job last collected them.
-    pub(super) written: Mutex<BTreeMap<Bytes, BTreeSet<WrittenForm>>>,
+    /// The codes written to each index shard since the job last collected them.
+pub(super) written: Mutex<BTreeMap<Bytes, BTreeSet<Code>>>,
     /// The segments that this node is responsible for.
     pub(super) shards: Mutex<BTreeMap<ShardSegment, ShardStatus>>,
     /// The amount re-encoded since the node started.
@@ -89,46 +72,22 @@ pub(super) struct ReencodeBacklog {
 }
 
 impl ReencodeBacklog {
-    /// Records an object that was written to `shard`. Small objects are never erasure-coded, so
-    /// they skip the lock unless classes select media.
-    pub(super) fn record_object(&self, shard: &Bytes, object: &StoredObject) {
-        if self.has_media.load(Ordering::Relaxed)
-            && let BodyLocation::Extents(extents) | BodyLocation::Manifest(extents) = &object.body
-        {
-            let forms = extents.iter().map(|extent| ExtentForm::small(Medium::of(extent.id)));
-            self.record(shard, forms.map(|form| WrittenForm::Extent(object.class, form)));
-        }
-        if self.small_body_max.get().is_some_and(|max| object.has_small_body(*max)) {
-            return;
-        }
-        match &object.body {
-            BodyLocation::Inline { .. } | BodyLocation::Attached(_) => {}
-            BodyLocation::Manifest(_) => self.record(shard, [WrittenForm::Manifest(object.class)]),
-            BodyLocation::Packed(packed) => {
-                let form = ExtentForm::of(&packed.pack);
-                self.record(shard, [WrittenForm::Extent(object.class, form)]);
-            }
-            BodyLocation::Extents(extents) => {
-                let forms = extents.iter().map(|it| ExtentForm::in_body(it, extents.len()));
-                self.record(shard, forms.map(|form| WrittenForm::Extent(object.class, form)));
-            }
-        }
-    }
 
-    /// Records a part that was written to `shard`.
-    pub(super) fn record_part(&self, shard: &Bytes, body: &BodyLocation) {
-        if let BodyLocation::Extents(extents) = body {
-            self.record(
-                shard,
-                extents.iter().filter_map(|extent| extent.code).map(WrittenForm::Part),
-            );
-        }
-    }
 
-    fn record(&self, shard: &Bytes, written: impl IntoIterator<Item = WrittenForm>) {
-        // Copy the routing key, because it may be a slice of a large message.
-        self.written.lock().entry(Bytes::copy_from_slice(shard)).or_default().extend(written);
-    }
+
+
+/// Records a body that was written to `shard`, so that a shrinking plan cannot miss its codes.
+pub(super) fn record_body(&self, shard: &Bytes, body: &BodyLocation) {
+let extents = match body {
+BodyLocation::Inline { .. } | BodyLocation::Attached(_) => return,
+BodyLocation::Packed(packed) => std::slice::from_ref(&packed.pack),
+BodyLocation::Extents(extents) | BodyLocation::Manifest(extents) => &extents[..],
+};
+for code in extents.iter().filter_map(|extent| extent.code) {
+// Copy the routing key, because it may be a slice of a large message.
+self.written.lock().entry(Bytes::copy_from_slice(shard)).or_default().insert(code);
+}
+}
 
     /// Returns the total over the shards of `bucket`, or over all shards if `bucket` is `None`.
     pub(super) fn census(&self, bucket: Option<BucketId>) -> MismatchCounts {

@@ -10,7 +10,7 @@ use quorate_registry::{BucketRecord, routing_of};
 
 /// The first byte of an upload's sort key. A part's sort key starts with [`PART_PREFIX`].
 const UPLOAD_PREFIX: u8 = 0;
-const PART_PREFIX: u8 = 1;
+pub(super) const PART_PREFIX: u8 = 1;
 
 /// Returns the row key of an object record.
 pub(super) fn object_row(bucket: &BucketRecord, key: &Key) -> RowKey {

@@ -21,7 +21,7 @@ use quorate_registry::{BucketRecord, Registry};
 
 use super::classes::StorageClasses;
 use super::error::CatalogError;
-use super::jobs::Assignment;
+use super::jobs::{Assignment, JobIndex};
 use super::key_generation::KeyFences;
 use super::kms_keys::{KeyManagementService, KmsClient, KmsKeyCache};
 use super::lost_writes::LostWrites;
@@ -88,7 +88,7 @@ pub struct Catalog {
     pub(super) lost_writes: Arc<LostWrites>,
     pub(super) key_locks: Arc<RowLocks>,
     pub(super) classes: Arc<StorageClasses>,
-    pub(super) backlog: Arc<ReencodeBacklog>,
+    pub(super) backlog: Arc<ReencodeBacklog>, pub(super) jobs: Arc<JobIndex>,
     pub(super) assignment: Arc<parking_lot::Mutex<Option<Arc<Assignment>>>>,
     pub(super) packing: Arc<PackState>,
     pub(super) usage_cache: Arc<UsageCache>,

@@ -63,7 +63,7 @@ impl Catalog {
             classes,
             limits,
         } = parts;
-        write_hook.backlog.small_body_max.get_or_init(|| limits.attached_max);
+        write_hook.jobs.open(&**coordinator.replica().rows().meta(), coordinator.context(), limits.attached_max);
         Self {
             coordinator,
             registry,
@@ -74,7 +74,7 @@ impl Catalog {
             key_locks: Arc::default(),
             classes: Arc::new(classes),
             backlog: Arc::clone(&write_hook.backlog),
-            packing: Arc::clone(&write_hook.packing),
+            packing: Arc::default(), jobs: Arc::clone(&write_hook.jobs),
             usage_cache: Arc::default(),
             assignment: Arc::default(),
             quotas: Arc::default(),
@@ -136,21 +136,21 @@ impl Catalog {
             CatalogRequest::Count { shards, age_max_millis } => {
                 let segments = shards.into_iter().map(CountedKeys::of_shard).collect();
                 let age_max = Duration::from_millis(age_max_millis);
-                let all = self.usage_cache.count_local(&self.coordinator, segments, age_max).await;
+                let all = self.usage_cache.count_local(self, segments, age_max).await;
                 let counted = all.into_iter().map_while(CountResult::counted).collect();
                 Ok(CatalogReply::Counted { counted })
             }
             CatalogRequest::CountSegments { segments, age_max_millis } => {
                 let age_max = Duration::from_millis(age_max_millis);
                 let counted =
-                    self.usage_cache.count_local(&self.coordinator, segments, age_max).await;
+                    self.usage_cache.count_local(self, segments, age_max).await;
                 Ok(CatalogReply::CountedSegments { counted })
             }
             CatalogRequest::Reencoding { bucket } => {
                 Ok(CatalogReply::Reencoding { left: self.backlog.census(Some(bucket)).pending() })
             }
             CatalogRequest::Packing { bucket } => {
-                Ok(CatalogReply::Packing { status: self.packing.status_of(bucket) })
+                self.local_packing_status(bucket).await.map(|status| CatalogReply::Packing { status })
             }
             CatalogRequest::References { queries } => {
                 let extents = self.garbage_collector().local_references(queries).await;

@@ -1,8 +1,8 @@
-//! Usage counts of the local replicas of a bucket, computed on demand by scanning rows.
+//! Usage counts of the local replicas of a bucket.
 //!
-//! Every count starts from scratch, so it stays correct after crashes, repairs and partition moves.
-//! Counting many objects is slow, so results are cached, and counting takes at most
-//! `1 / COUNT_TIME_DIVISOR` of the time.
+//! The counts come from the totals of the [job index](super::jobs). Rows are read only for the parts
+//! of open uploads, and while the totals are being built. Those counts can be slow, so results are
+//! cached, and counting takes at most `1 / COUNT_TIME_DIVISOR` of the time.
 //!
 //! A node counts a segment only if it is a caught-up replica of all its keys, both before and after
 //! the count. Otherwise a range that is moving to or from the node would appear nearly empty.
@@ -25,13 +25,14 @@ use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::{Monotonic, deadline_in, log, timeout_at};
 use quorate_base::ring::{Layout, ShardSegment};
 use quorate_base::types::UploadId;
-use quorate_cluster::tables::{Coordinator, Record, ReplicaSet, ReplicationError, TableId};
+use quorate_cluster::tables::{Coordinator, ReplicaSet, ReplicationError, TableId};
 use quorate_registry::settings::{OpenUploads, StorageAmount, Usage};
-use quorate_store::StoreError;
 
+use super::service::Catalog;
+use super::jobs::RowKind;
 use super::error::CatalogError;
 use super::row_keys::parse_upload_or_part_key;
-use super::rows::{ObjectRow, UploadKind, UploadRow, UploadState, VersionRow};
+use super::rows::{UploadKind, UploadRow, UploadState};
 
 /// The limit on the time spent counting. A count that took time `t` is reused for at least
 /// `t * COUNT_TIME_DIVISOR`.
@@ -47,9 +48,6 @@ const CACHE_LIFETIME: Duration = Duration::from_secs(3600);
 /// timeout of the request.
 const COUNT_WAIT_MAX: Duration = Duration::from_secs(8);
 
-/// The number of ranges that may each use the share of the time that [`COUNT_TIME_DIVISOR`] allows.
-/// A node with more ranges counts each of them less often.
-const RANGES_AT_FULL_RATE: usize = 4;
 
 /// The keys of an index shard that are counted together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -141,6 +139,9 @@ pub(super) struct ShardUsage {
     /// The part of `amount` that belongs to the key-value API. Older nodes do not count it.
     #[serde(default)]
     pub(super) values: StorageAmount,
+/// The size of the object versions of each storage class. Older nodes do not count it.
+#[serde(default)]
+pub(super) class_bytes: [u64; 8],
     /// The age of the count when the request arrived, or zero if the count started later. The
     /// gateway adds its writes of that period to the count, so a greater age counts them twice.
     pub(super) age_millis: u64,
@@ -154,9 +155,7 @@ impl ShardUsage {
 
 /// A cached count of one segment.
 #[derive(Clone, Copy)]
-struct CachedCount {
-    usage: Usage,
-    values: StorageAmount,
+struct CachedCount { usage: ShardUsage,
     started_at: Monotonic,
     duration: Duration,
 }
@@ -171,12 +170,11 @@ struct CountSlot {
 
 /// The cached counts by segment.
 #[derive(Default)]
-pub(super) struct UsageCache(Mutex<BTreeMap<CountedKeys, Arc<CountSlot>>>);
+pub(super) struct UsageCache { slots: Mutex<BTreeMap<CountedKeys, Arc<CountSlot>>>, pruned_at: Mutex<Option<Monotonic>> }
 
 impl UsageCache {
     fn of(&self, keys: &CountedKeys, now: Monotonic) -> Arc<CountSlot> {
-        let mut all = self.0.lock();
-        if !all.contains_key(keys) {
+        let (mut all, mut pruned_at) = (self.slots.lock(), self.pruned_at.lock()); if pruned_at.is_none_or(|at| now.since(at) >= CACHE_LIFETIME) { *pruned_at = Some(now);
             let is_recent = |count: CachedCount| now.since(count.started_at) < CACHE_LIFETIME;
             all.retain(|_, slot| {
                 Arc::strong_count(slot) > 1 || slot.last.lock().is_some_and(is_recent)
@@ -186,17 +184,9 @@ impl UsageCache {
     }
 }
 
-/// Returns the usage of an object record. A version that has its own row is counted with that row.
-fn usage_of_object_row(record: &[u8]) -> StorageAmount {
-    let row = decode_format::<ObjectRow>(record).ok().filter(Record::brings_bytes);
-    row.and_then(|row| row.object).map(|object| StorageAmount::one(object.size)).unwrap_or_default()
-}
 
-fn usage_of_version_row(record: &[u8]) -> StorageAmount {
-    let version = decode_format::<VersionRow>(record).ok().and_then(|row| row.stored);
-    let object = version.and_then(|version| version.object);
-    object.map(|object| StorageAmount::one(object.size)).unwrap_or_default()
-}
+
+
 
 /// Counts the open uploads of one segment. It relies on upload rows sorting before all part
 /// rows.
@@ -235,21 +225,21 @@ impl UsageCache {
     /// that a later request finds the result.
     pub(super) async fn count_local(
         &self,
-        coordinator: &Coordinator,
-        segments: Vec<CountedKeys>,
+        catalog: &Catalog, segments: Vec<CountedKeys>,
         age_max: Duration,
     ) -> Vec<CountResult> {
-        let clock = &*coordinator.context().clock;
+        let coordinator = &catalog.coordinator; let clock = &*coordinator.context().clock;
         let received_at = clock.monotonic();
         let with_slot = |keys| (self.of(&keys, received_at), keys);
         let slots: Vec<(Arc<CountSlot>, CountedKeys)> =
             segments.into_iter().map(with_slot).collect();
         let (sender, receiver) = oneshot::channel();
-        let (task_slots, task_coordinator) = (slots.clone(), coordinator.clone());
+        let (task_slots, task_catalog) = (slots.clone(), catalog.clone());
         let count = async move {
-            let divisor = time_divisor(task_slots.iter().map(|(_, keys)| keys), age_max);
+            // An `age_max` of zero means that a write is about to be rejected.
+let divisor = if age_max.is_zero() { COUNT_TIME_DIVISOR_AT_QUOTA } else { COUNT_TIME_DIVISOR };
             for (slot, keys) in task_slots {
-                if let Err(error) = slot.refresh(&task_coordinator, &keys, (age_max, divisor)).await
+                if let Err(error) = slot.refresh(&task_catalog, &keys, (age_max, divisor)).await
                 {
                     log::warn!(%error, "failed to count the objects of an index shard");
                 }
@@ -266,37 +256,22 @@ impl UsageCache {
             let Some(count) = *slot.last.lock() else { return CountResult::Unknown };
             let age = received_at.since(count.started_at).as_millis();
             let age_millis = u64::try_from(age).unwrap_or(u64::MAX);
-            let Usage { objects, open_uploads } = count.usage;
-            CountResult::Counted(ShardUsage {
-                amount: objects,
-                open_uploads,
-                values: count.values,
-                age_millis,
-            })
+            CountResult::Counted(ShardUsage { age_millis, ..count.usage })
         };
         slots.iter().map(result).collect()
     }
 }
 
-/// Returns the factor by which the reuse of each count must exceed the count's duration.
-fn time_divisor<'a>(segments: impl Iterator<Item = &'a CountedKeys>, age_max: Duration) -> u32 {
-    // An `age_max` of zero means that a write is about to be rejected, which justifies more
-    // frequent counts.
-    let divisor = if age_max.is_zero() { COUNT_TIME_DIVISOR_AT_QUOTA } else { COUNT_TIME_DIVISOR };
-    let ranges = segments.filter(|keys| !keys.is_whole_shard()).count();
-    let sharing = ranges.div_ceil(RANGES_AT_FULL_RATE).max(1);
-    divisor.saturating_mul(u32::try_from(sharing).unwrap_or(u32::MAX))
-}
+
 
 impl CountSlot {
     /// Counts the segment, unless the last count is recent enough.
     async fn refresh(
         &self,
-        coordinator: &Coordinator,
-        keys: &CountedKeys,
+        catalog: &Catalog, keys: &CountedKeys,
         (age_max, divisor): (Duration, u32),
     ) -> Result<(), CatalogError> {
-        let clock = &coordinator.context().clock;
+        let coordinator = &catalog.coordinator; let clock = &coordinator.context().clock;
         let _guard = self.counting.lock().await;
         let started_at = clock.monotonic();
         let is_fresh = |count: CachedCount| {
@@ -307,39 +282,28 @@ impl CountSlot {
             return Ok(());
         }
         let segment = keys.segment(&*coordinator.layout()?);
-        let (usage, values) =
-            count_rows(coordinator, &segment).await.map_err(ReplicationError::from)?;
+        let usage = count_segment(catalog, &segment).await?;
         if keys.are_local(coordinator) {
             let duration = clock.monotonic().since(started_at);
-            *self.last.lock() = Some(CachedCount { usage, values, started_at, duration });
+            *self.last.lock() = Some(CachedCount { usage, started_at, duration });
         }
         Ok(())
     }
 }
 
-/// Returns the usage of a segment, and the part of it that belongs to the key-value API.
-async fn count_rows(
-    coordinator: &Coordinator,
-    segment: &ShardSegment,
-) -> Result<(Usage, StorageAmount), StoreError> {
-    let replica = coordinator.replica();
-    // Count uploads first, so that an upload that completes during the count is counted twice
-    // instead of being missed.
-    let uploads = replica.fold_segment(TableId::Uploads, segment, UploadCounter::visit).await?;
-    let mut objects = StorageAmount::default();
-    for (table, count) in [
-        (TableId::Objects, usage_of_object_row as fn(&[u8]) -> StorageAmount),
-        (TableId::Versions, usage_of_version_row),
-    ] {
-        let add = move |sum: &mut StorageAmount, _: &[u8], record: &[u8]| *sum += count(record);
-        objects += replica.fold_segment(table, segment, add).await?;
-    }
-    let (mut values, now) = (StorageAmount::default(), coordinator.context().time_of_day());
-    for table in [TableId::Kv, TableId::Registers] {
-        let add = move |sum: &mut StorageAmount, _: &[u8], record: &[u8]| {
-            *sum += super::values::usage_of_row(table, record, now);
-        };
-        values += replica.fold_segment(table, segment, add).await?;
-    }
-    Ok((Usage { objects: objects + values, open_uploads: uploads.total }, values))
+/// Returns the usage of this node's rows in a segment.
+async fn count_segment(catalog: &Catalog, segment: &ShardSegment) -> Result<ShardUsage, CatalogError> {
+let (mut totals, mut usage) = (catalog.totals_of(segment).await?, ShardUsage::default());
+if totals.of(|form| form.kind == RowKind::OpenUpload).objects > 0 {
+let uploads = catalog.coordinator.replica().fold_segment(TableId::Uploads, segment, UploadCounter::visit);
+usage.open_uploads = uploads.await.map_err(ReplicationError::from)?.total;
+// An upload that completes meanwhile must be counted twice instead of being missed.
+totals = catalog.totals_of(segment).await?;
+}
+usage.values = totals.of(|form| form.kind == RowKind::Value);
+usage.amount = usage.values + totals.of(|form| form.kind.is_version());
+for (class, bytes) in usage.class_bytes.iter_mut().enumerate() {
+*bytes = totals.of(|form| form.kind.is_version() && form.class as usize == class).bytes;
+}
+Ok(usage)
 }

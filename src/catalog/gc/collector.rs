@@ -35,7 +35,6 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::error::CatalogError;
 use crate::objects::load_manifest;
-use crate::pack::NOTES_PREFIX;
 use crate::rows::VersionName;
 use crate::service::ReplicationParams;
 use quorate_base::causality::HybridTime;
@@ -50,6 +49,7 @@ use quorate_cluster::tables::{Level, ReadDetail, ReplicaPlan, ReplicationError, 
 use quorate_registry::settings::lifecycle::DAY;
 use quorate_store::{Batch, Family, KeyRange, RowUpdate, Visit};
 
+use super::delays::GcDelays;
 use super::handle::GarbageCollector;
 use super::queue::{ExtentRole, GcEntry, GcEntryKey, GcEntryKind, Referrers, upload_id};
 use super::queued_manifests::{QueuedManifest, QueuedManifests};
@@ -101,7 +101,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(50);
 const SCAN_TIME_DIVISOR: u32 = 10;
 
 /// The number of queue entries read per page.
-const PAGE_ROWS: usize = 1024;
+const PAGE_ROWS: usize = 256;
 
 /// Timing settings for garbage collection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,22 +126,6 @@ impl Default for GcSettings {
             lifecycle_day: DAY,
         }
     }
-}
-
-/// The delays before queue entries become due.
-#[derive(Clone, Copy)]
-struct GcDelays {
-    /// The delay for extents and for the parts of closed uploads.
-    grace: Duration,
-    /// The full read grace period, regardless of free space.
-    full_grace: Duration,
-    /// The delay for unfinished completions. It only needs to outlast the request that started the
-    /// completion.
-    completing: Duration,
-    /// The delay for the records of closed uploads.
-    upload_retention: Duration,
-    /// The longest pause after a key. It is zero when free space is low.
-    pause: Duration,
 }
 
 /// The state of the collector between passes.
@@ -204,7 +188,7 @@ impl GarbageCollector {
         let settings = state.settings;
         let is_low_on_space = self.was_low_on_space(&mut state.low_space_at).await;
         let grace = if is_low_on_space { settings.read_grace_min } else { settings.read_grace };
-        state.delays = Some(GcDelays {
+        if state.delays.is_some_and(|delays| delays.grace != grace) { self.catalog.jobs.garbage.invalidate(); } state.delays = Some(GcDelays {
             grace,
             full_grace: settings.read_grace,
             completing: settings.read_grace_min.min(grace),
@@ -238,15 +222,17 @@ impl GarbageCollector {
                 .is_ok_and(|used| used >= LOW_SPACE_USED_PERCENT)
     }
 
-    /// Makes one pass over the queue. Returns the time spent finding due entries.
+    /// Visits the pages that have changed or are due. Returns the time spent finding due entries.
     async fn collect_once(&self, delays: GcDelays) -> Result<Duration, CatalogError> {
         let clock = &self.catalog.coordinator.context().clock;
-        let mut from = Some(Vec::new());
-        let (mut pending, mut scan_time) = (0, Duration::ZERO);
-        while let Some(start) = from {
-            let started_at = clock.monotonic();
-            let (rows, next) = self.read_queue_page(start).await?;
-            pending += rows.len();
+        let agenda = &self.catalog.jobs.garbage;
+if agenda.collect_changes() { self.catalog.await_announced().await; }
+let now = || self.catalog.coordinator.context().time_of_day().0;
+let (mut from, mut scan_time) = (Vec::new(), Duration::ZERO);
+while let Some(page) = agenda.next_due(from, now()) {
+let started_at = clock.monotonic();
+let (rows, next) = self.read_queue_page(page.clone()).await?;
+agenda.record_page(&page.start, next.as_deref(), delays.summarize(&rows));
             let due = self.due(rows, delays)?;
             scan_time += clock.monotonic().since(started_at);
             let mut due = due.into_iter();
@@ -261,9 +247,9 @@ impl GarbageCollector {
                     break;
                 }
             }
-            from = next;
+            from = [page.start, vec![0]].concat();
         }
-        PENDING.set(i64::try_from(pending).unwrap_or(i64::MAX));
+        PENDING.set(agenda.gauge());
         Ok(scan_time)
     }
 
@@ -273,34 +259,35 @@ impl GarbageCollector {
         if let Err(error) = Box::pin(self.process_key(&due)).await {
             log::debug!(%error, "garbage collection of a key failed and will be retried");
         }
-        let pause = u64::from(self.catalog.coordinator.replica().pause_millis());
+        let pause = self.catalog.pause_for_clients().min(pause_max);
         self.catalog
             .coordinator
             .context()
             .clock
-            .sleep(Duration::from_millis(pause).min(pause_max))
+            .sleep(pause)
             .await;
     }
 
-    /// Reads one page of the queue. A page ends at a key boundary unless it has reached 16 times
+    /// Reads one page of the queue. A page ends at a key boundary unless it has reached 64 times
     /// the page size.
     async fn read_queue_page(
         &self,
-        start: Vec<u8>,
+        range: KeyRange,
     ) -> Result<(Vec<(GcEntryKey, Bytes)>, Option<Vec<u8>>), CatalogError> {
         let rows = self.catalog.coordinator.replica().rows();
         let page = rows.scan_with(move |meta| {
             let mut rows: Vec<(GcEntryKey, Bytes)> = Vec::new();
             let mut next = None;
-            let range = KeyRange { start, end: Some(NOTES_PREFIX.to_vec()) };
+            
             meta.scan(Family::Unrefs, &range, &mut |key, value| {
                 let Some(name) = GcEntryKey::parse(key) else {
                     log::error!("skipped a garbage collection entry with an invalid key");
                     return Visit::Next;
                 };
                 let is_next_key = rows.last().is_none_or(|(last, _)| last.object != name.object);
-                if rows.len() >= PAGE_ROWS && (is_next_key || rows.len() >= 16 * PAGE_ROWS) {
-                    next = Some(key.to_vec());
+                if rows.len() >= PAGE_ROWS && (is_next_key || rows.len() >= 64 * PAGE_ROWS) {
+                    // The boundary is retained, so it must precede all later entries of the key.
+let id_bytes = if is_next_key { name.id.len() } else { 0 }; next = Some(key[..key.len() - id_bytes].to_vec());
                     return Visit::Stop;
                 }
                 rows.push((name, Bytes::copy_from_slice(value)));
@@ -315,7 +302,7 @@ impl GarbageCollector {
     fn due(
         &self,
         rows: Vec<(GcEntryKey, Bytes)>,
-        GcDelays { grace, full_grace, completing, upload_retention, .. }: GcDelays,
+        delays @ GcDelays { grace, full_grace, .. }: GcDelays,
     ) -> Result<Vec<DueEntries>, CatalogError> {
         // Use the time that was checked against the clocks of peers. With a fast local clock, this
         // node could free extents that unreachable replicas still reference.
@@ -328,14 +315,9 @@ impl GarbageCollector {
                 continue;
             };
             manifests.record(&name, &row);
-            let wait = match row.kind {
-                GcEntryKind::Upload => upload_retention,
-                GcEntryKind::Completing => completing,
-                GcEntryKind::Parts | GcEntryKind::Extent { .. } | GcEntryKind::Version => grace,
-            };
+            let wait = delays.of(&row);
             let age = Duration::from_millis(now.saturating_sub(row.since.millis()));
-            // Return early, because most entries wait for an hour and are visited in every pass
-            // until then.
+            
             if age < wait {
                 continue;
             }

@@ -1,9 +1,9 @@
-//! The lifecycle worker. It applies each bucket's lifecycle rules: it expires objects, deletes
-//! noncurrent versions, aborts incomplete uploads, and moves objects to other storage classes
-//! ([`transitions`](super::transitions)).
+//! The actions of lifecycle rules, which expire objects, delete noncurrent versions, abort incomplete
+//! uploads, and move objects to other storage classes ([`transitions`](super::transitions)).
 //!
-//! The first live replica of each [segment](crate::scan_ranges) scans its versions and
-//! uploads. Every action uses the same code path as a client request.
+//! The first live replica of a key lists its versions and uploads when the
+//! [schedule](super::lifecycle_schedule) shows that the key is due. Every action uses the same code
+//! path as a client request.
 //!
 //! The *rank* of a version is its [`VersionPosition`]: current, noncurrent, or a delete marker with
 //! no older versions.
@@ -17,7 +17,7 @@
 //! - *Two nodes scan one key because their liveness views or layouts differ.* Deletions are
 //!   idempotent. An expired object does not get two delete markers, because the second deletion
 //!   finds a different write.
-//! - *A version is locked.* The version is retained, and the next scan checks it again.
+//! - *A version is locked.* The version is retained, and is due again when its lock ends.
 //! - *A replication target has not received a version.* The version is retained, as in S3.
 //! - *A site with a copy is unreachable.* Expirations wait for it (`site_consent`).
 //! - *This node's clock is ahead.* The worker uses a time that was checked against the clocks of
@@ -26,29 +26,27 @@
 //!   and actions, and the next scan retries.
 //! - *A key has many expired versions.* They are deleted one at a time, so a client write waits for
 //!   at most one deletion.
-//! - *A node crashes during a scan.* The next scan starts from the beginning.
+//! - *A node crashes during a scan.* The remaining keys are still due.
 //! - *The bucket is recreated, or its rules change.* The rules are read again for each page.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use futures_util::FutureExt;
+use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::error::CatalogError;
 use crate::locks::Bypass;
-use crate::scan_ranges::segments_of;
 use crate::uploads::ListUploads;
-use crate::versions::{ListVersions, ListedVersion, VersionEntry};
+use crate::versions::{ListVersions, ListedVersion, VersionEntry, VersionsPage};
 use crate::write_context::WriteContext;
-use quorate_base::env::{NextStep, Step, UnixMillis, Worker, log, metrics, probe};
-use quorate_base::ring::ShardSegment;
+use quorate_base::env::{UnixMillis, log, metrics, probe};
+use quorate_base::ring::{Partition, ShardSegment};
 use quorate_base::types::{BucketId, Key};
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::lifecycle::{
-    LifecycleSubject, VersionPosition, common_prefix, is_expired, is_upload_expired,
-};
+use quorate_registry::settings::lifecycle::{LifecycleSubject, VersionPosition, is_expired, is_upload_expired};
 use quorate_registry::settings::{ChangeSource, Purpose, SiteAccess};
 
 use super::handle::GarbageCollector;
@@ -63,12 +61,11 @@ pub(super) static LIFECYCLE_ACTIONS: LazyLock<prometheus::IntCounterVec> = LazyL
     )
 });
 
-/// The number of scans of each bucket per day, and the shortest pause between scans.
-const SCANS_PER_DAY: u32 = 4;
-const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// The number of versions or uploads listed per page.
 const PAGE_ENTRIES: usize = 1_000;
+/// The size of the first page of a key. Replicas fill a page with longer keys of the same prefix.
+const FIRST_PAGE_ENTRIES: usize = 16;
 
 /// The number of keys whose versions are deleted concurrently.
 const CONCURRENT_KEYS: usize = 16;
@@ -145,47 +142,93 @@ pub(super) fn log_failures(bucket: &BucketRecord, failures: &[CatalogError]) {
     }
 }
 
+/// A listing of the versions of due keys.
+struct Listing { keys: ShardSegment, request: ListVersions, ranker: VersionRanker }
+
+impl Listing {
+fn new(keys: ShardSegment) -> Self {
+let request = ListVersions { prefix: keys.start.clone(), max: FIRST_PAGE_ENTRIES, ..<_>::default() };
+Self { keys, request, ranker: VersionRanker::default() }
+}
+
+/// Adds the versions of `page` to `ranked`, and returns the listing if it has another page.
+fn advance(mut self, page: VersionsPage, ranked: &mut Vec<(ListedVersion, VersionPosition)>) -> Option<Self> {
+for entry in page.entries {
+if let VersionEntry::Version(version) = entry { ranked.extend(self.ranker.push(*version)); }
+}
+if page.next.is_none() { ranked.extend(self.ranker.finish()); }
+(self.request.after_key, self.request.after_version) = page.next?;
+self.request.max = PAGE_ENTRIES;
+Some(self)
+}
+}
+
+/// The failures of one pass. Each may have taken a timeout, so the pass avoids repeating them.
+#[derive(Default)]
+pub(super) struct Obstacles {
+/// The buckets whose expirations wait for another site.
+postponed: BTreeSet<BucketId>,
+/// The number of consecutive failed listings in each partition.
+failures: BTreeMap<Partition, usize>,
+}
+
+impl Obstacles {
+fn blocks(&self, keys: &ShardSegment) -> bool {
+self.failures.get(&keys.partition).is_some_and(|count| *count >= CONCURRENT_KEYS)
+}
+
+fn record<T>(&mut self, keys: &ShardSegment, result: Result<T, CatalogError>) -> Option<T> {
+let earlier = self.failures.remove(&keys.partition).unwrap_or(0);
+if let Err(error) = &result {
+self.failures.insert(keys.partition, earlier + 1);
+if earlier == 0 {
+log::warn!(partition = %keys.partition, %error, "lifecycle listing failed and will be retried");
+}
+}
+result.ok()
+}
+}
+
 impl GarbageCollector {
-    /// Returns the worker that applies lifecycle rules. `day` is the length of a day in those
-    /// rules.
-    pub(crate) fn lifecycle_worker(&self, day: Duration) -> Worker {
-        let step: Step<(Self, Duration)> = |(gc, day)| {
-            async move {
-                gc.scan_all_buckets(*day).await;
-                Some(NextStep::after((*day / SCANS_PER_DAY).max(PAUSE_MIN)))
-            }
-            .boxed()
-        };
-        // Run the first scan early, so that a node that restarts frequently still scans.
-        let first = (day / SCANS_PER_DAY / SCANS_PER_DAY).max(PAUSE_MIN);
-        Worker::new("lifecycle", NextStep::after(first), (self.clone(), day), step)
-    }
 
-    async fn scan_all_buckets(&self, day: Duration) {
-        for bucket in self.catalog.registry.buckets() {
-            if let Err(error) = self.scan_bucket(bucket.id, day).await {
-                log::warn!(bucket = %bucket.name, %error, "lifecycle scan of a bucket failed and will be retried");
-            }
-        }
-    }
 
-    /// Scans the segments of a bucket for which this node is responsible.
-    async fn scan_bucket(&self, bucket: BucketId, day: Duration) -> Result<(), CatalogError> {
-        let Some(bucket) = self.bucket_with_rules(bucket) else { return Ok(()) };
-        let layout = self.catalog.coordinator.layout()?;
-        let me = self.catalog.coordinator.context().node;
-        for segment in segments_of(&layout, &bucket) {
-            if self.catalog.live_replicas(&layout, &bucket, &segment).first() != Some(&me) {
-                continue;
-            }
-            let expired = self.expire_versions(&bucket, &segment, day).await;
-            let aborted = self.abort_incomplete_uploads(bucket.id, &segment, day).await;
-            for error in [expired, aborted].into_iter().filter_map(Result::err) {
-                log::warn!(bucket = %bucket.name, %error, "lifecycle scan of an index shard failed and will be retried");
-            }
-        }
-        Ok(())
-    }
+
+
+/// Applies the rules of a bucket to the keys whose versions or uploads are due.
+pub(super) async fn apply_rules(&self, bucket: BucketId, [versions, uploads]: [Vec<ShardSegment>; 2], day: Duration, obstacles: &mut Obstacles) {
+let mut listings: Vec<Listing> = versions.into_iter().map(Listing::new).collect();
+while !listings.is_empty() {
+// The other sites receive the expirations from the home.
+let Some(bucket) = self.bucket_with_rules(bucket).filter(|it| it.settings.is_home()) else { break };
+let now = self.catalog.coordinator.context().time_of_day();
+let ranked = self.list_due(&bucket, &mut listings, obstacles).await;
+Box::pin(self.apply_to_versions(&bucket, ranked, (now, day), obstacles)).await;
+self.catalog.yield_to_clients().await;
+}
+for keys in uploads {
+if !obstacles.blocks(&keys) {
+let aborted = self.abort_incomplete_uploads(bucket, &keys, day).await;
+obstacles.record(&keys, aborted);
+}
+}
+}
+
+/// Returns about one page of versions, and leaves the unfinished listings in `listings`.
+async fn list_due(&self, bucket: &BucketRecord, listings: &mut Vec<Listing>, obstacles: &mut Obstacles) -> Vec<(ListedVersion, VersionPosition)> {
+let (mut ranked, mut unfinished) = (Vec::new(), Vec::new());
+while !listings.is_empty() && ranked.len() < PAGE_ENTRIES {
+let mut group = listings.split_off(listings.len().saturating_sub(CONCURRENT_KEYS));
+group.retain(|listing| !obstacles.blocks(&listing.keys));
+let reads: Vec<_> = group.iter().map(|it| self.catalog.list_versions_in(bucket, Some(&it.keys), &it.request)).collect();
+let pages = join_all(reads).await;
+for (listing, page) in group.into_iter().zip(pages) {
+let page = obstacles.record(&listing.keys, page);
+unfinished.extend(page.and_then(|page| listing.advance(page, &mut ranked)));
+}
+}
+listings.extend(unfinished);
+ranked
+}
 
     /// Returns the current bucket record if the bucket is strong and has an enabled rule.
     fn bucket_with_rules(&self, bucket: BucketId) -> Option<Arc<BucketRecord>> {
@@ -196,51 +239,25 @@ impl GarbageCollector {
         (bucket.level == Level::Strong && has_rules && is_writable).then_some(bucket)
     }
 
-    async fn expire_versions(
-        &self,
-        bucket: &BucketRecord,
-        segment: &ShardSegment,
-        day: Duration,
-    ) -> Result<(), CatalogError> {
-        let prefix = common_prefix(&bucket.settings.lifecycle).to_owned().into();
-        let mut request = ListVersions { prefix, max: PAGE_ENTRIES, ..ListVersions::default() };
-        let (mut ranker, mut is_postponed) = (VersionRanker::default(), false);
-        loop {
-            // The other sites receive the expirations from the home.
-            let current = self.bucket_with_rules(bucket.id).filter(|it| it.settings.is_home());
-            let Some(bucket) = current else { return Ok(()) };
-            let now = self.catalog.coordinator.context().time_of_day();
-            let page = self.catalog.list_versions_in(&bucket, Some(segment), &request).await?;
-            let mut ranked = Vec::new();
-            for entry in page.entries {
-                if let VersionEntry::Version(version) = entry {
-                    ranked.extend(ranker.push(*version));
-                }
-            }
-            if page.next.is_none() {
-                ranked.extend(ranker.finish());
-            }
-            let is_due = |version: &_| is_due_to_expire(&bucket, version, (now, day));
-            let (due, retained): (Vec<_>, Vec<_>) = ranked.into_iter().partition(is_due);
-            if let Some((probe, _)) = due.first().filter(|_| !is_postponed)
-                && let Some(site) = Box::pin(self.unconfirmed_site(&bucket, probe)).await?
-            {
-                log::warn!(bucket = %bucket.name, site, "postponed expirations because a site is not in sync");
-                is_postponed = true;
-            }
-            match is_postponed {
-                true => {
-                    LIFECYCLE_ACTIONS.with_label_values(&["postponed"]).inc_by(due.len() as u64)
-                }
-                false => self.expire_all(&bucket, &due).await,
-            }
-            self.transition_all(&bucket, &retained, (now, day)).await;
-            let Some((key, version)) = page.next else { return Ok(()) };
-            (request.after_key, request.after_version) = (key, version);
-            let pause = u64::from(self.catalog.coordinator.replica().pause_millis());
-            self.catalog.coordinator.context().clock.sleep(Duration::from_millis(pause)).await;
-        }
-    }
+async fn apply_to_versions(&self, bucket: &BucketRecord, ranked: Vec<(ListedVersion, VersionPosition)>, (now, day): (UnixMillis, Duration), Obstacles { postponed, .. }: &mut Obstacles) {
+let is_due = |version: &_| is_due_to_expire(bucket, version, (now, day));
+let (due, retained): (Vec<_>, Vec<_>) = ranked.into_iter().partition(is_due);
+if let Some((probe, _)) = due.first().filter(|_| !postponed.contains(&bucket.id)) {
+match Box::pin(self.unconfirmed_site(bucket, probe)).await {
+Ok(None) => {}
+Ok(Some(site)) => {
+                    log::warn!(bucket = %bucket.name, site, "postponed expirations because a site is not in sync");
+postponed.insert(bucket.id);
+}
+Err(error) => return log_failures(bucket, &[error]),
+}
+}
+match postponed.contains(&bucket.id) {
+true => LIFECYCLE_ACTIONS.with_label_values(&["postponed"]).inc_by(due.len() as u64),
+false => self.expire_all(bucket, &due).await,
+}
+self.transition_all(bucket, &retained, (now, day)).await;
+}
 
     /// Deletes the given versions, processing several keys concurrently.
     async fn expire_all(
@@ -332,7 +349,7 @@ impl GarbageCollector {
         segment: &ShardSegment,
         day: Duration,
     ) -> Result<(), CatalogError> {
-        let mut request = ListUploads { max: PAGE_ENTRIES, ..ListUploads::default() };
+        let mut request = ListUploads { prefix: segment.start.clone(), max: FIRST_PAGE_ENTRIES, ..ListUploads::default() };
         loop {
             let Some(bucket) = self.bucket_with_rules(bucket) else { return Ok(()) };
             let now = self.catalog.coordinator.context().time_of_day();

@@ -3,10 +3,13 @@
 
 mod cleanup;
 mod collector;
+mod delays;
 mod handle;
 mod key_references;
 mod known_references;
 mod lifecycle;
+mod lifecycle_keys;
+mod lifecycle_schedule;
 mod orphans;
 mod packs;
 mod queue;

@@ -6,7 +6,7 @@
 //! partition has passed an extent's start time, a quorum read therefore sees every record that can
 //! ever reference the extent. An extent that is unreferenced at that point is queued for the
 //! collector. Each extent is checked only once, when the watermark passes it, because dropping a
-//! reference later also queues the extent.
+//! reference later also queues the extent. The job index lists the extents that await their check.
 //!
 //! # Failure cases
 //! - *A PUT takes longer than the watermark lags.* Its object record is rejected, and the error
@@ -18,23 +18,22 @@
 //! - *The object's replicas are unreachable.* The extent is checked again in the next pass.
 //! - *The object and the extent have different replicas.* The scanner requests the watermark from
 //!   the object's replicas.
-//! - *A partition is split.* The new partition has no progress, so its extents are checked again.
 //! - *A bucket is deleted while it has uploads.* Its extents are checked immediately, because they
 //!   are no longer referenced.
 //! - *The extent is a pack.* Its members are checked instead of one key. An unreferenced pack gets a
 //!   note, and the pack collector repeats the check under its stricter rules.
-//! - *This node crashes during a pass.* The progress of each partition is stored only after a
-//!   complete pass.
+//! - *This node crashes during a pass.* An extent stays listed until its check is durable.
 //! - *An extent's row was purged before this node registered its data.* The same rule applies, and
 //!   only the local replica of the extent is deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use bytes::Bytes;
 use futures_util::FutureExt;
-use serde::{Deserialize, Serialize};
 
+use crate::jobs::{CHECKED_EXTENTS, IndexCursor, Pace, SHARD_BYTES, UNCHECKED_EXTENTS};
 use crate::error::CatalogError;
 use crate::messages::{CatalogReply, CatalogRequest, ReferenceQuery};
 use crate::objects::load_manifest;
@@ -42,19 +41,18 @@ use crate::pack::{PackNote, PackRef};
 use crate::service::ReplicationParams;
 use crate::versions::minus_clock_skew;
 use quorate_base::causality::HybridTime;
-use quorate_base::codec::{Format, decode_format, encode_format};
+use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
 use quorate_base::ring::{Layout, Partition};
-use quorate_base::types::ExtentId;
-use quorate_blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_of};
-use quorate_cluster::tables::{Level, ReadDetail, ReplicaPlan, ReplicationError, RowKey, TableId};
+use quorate_base::types::{BucketId, ExtentId};
+use quorate_blob::{ExtentRef, ExtentRow, ObjectName, extent_of};
+use quorate_cluster::tables::{Level, ReplicaPlan, ReplicationError, RowKey, TableId};
 use quorate_registry::{bucket_of, call_peer};
-use quorate_store::{Batch, Family, KeyRange, Visit};
+use quorate_store::{Batch, Family, KeyRange};
 
 use super::collector::Candidate;
 use super::handle::GarbageCollector;
-use super::known_references::QUERIES_MAX;
 use super::queue::{ExtentRole, GcEntry, GcEntryKey, GcEntryKind, Referrers};
 
 static ORPHANS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
@@ -65,46 +63,24 @@ static ORPHANS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLoc
     )
 });
 
-/// The key in [`Family::Local`] that stores the scan progress of each partition.
-const PROGRESS_KEY: &[u8] = b"orphans_seen";
 
-/// The number of extents read per page.
-const PAGE_EXTENTS: usize = QUERIES_MAX;
 
 /// The bounds of the base interval between passes.
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
 
-/// The limit on scanning. Each pass reads all extent rows, and this takes at most
-/// `1 / SCAN_TIME_DIVISOR` of the time.
-const SCAN_TIME_DIVISOR: u32 = 10;
 
 /// The pause after each key that required remote reads.
 const KEY_PAUSE: Duration = Duration::from_millis(5);
 
-/// The watermark up to which the extents of each partition's objects have been checked.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct ScanProgress {
-    #[serde(rename = "p")]
-    partitions: Vec<(u32, HybridTime)>,
-}
+/// The purge watermarks that one pass has fetched.
+type Watermarks = BTreeMap<Partition, HybridTime>;
 
-impl Format for ScanProgress {
-    const NAME: &'static str = "orphan scan progress";
-    const NUMBER: u16 = 1;
-}
-
-/// The state of one pass over this node's extents.
-#[derive(Default)]
-struct OrphanPass {
-    /// The watermark that earlier passes reached in each partition.
-    progress: BTreeMap<Partition, HybridTime>,
-    /// The watermarks fetched in this pass.
-    watermarks: BTreeMap<Partition, HybridTime>,
-    /// Partitions in which a check failed.
-    failed_partitions: BTreeSet<Partition>,
-    /// The time spent reading extent rows.
-    read_time: Duration,
+struct OrphanScanner {
+gc: GarbageCollector,
+interval: Duration,
+/// The buckets that may have checked extents on this node, or `None` before the first pass.
+buckets: Option<BTreeSet<BucketId>>,
 }
 
 /// An extent that is due for a reference check.
@@ -118,180 +94,140 @@ pub(super) struct OrphanCandidate {
 impl GarbageCollector {
     /// Returns the worker that scans for orphans. The interval is `grace`, clamped to between 5
     /// seconds and 10 minutes.
-    pub(crate) fn orphan_worker(&self, grace: Duration) -> Worker {
-        let min_interval = grace.clamp(INTERVAL_MIN, INTERVAL_MAX);
-        let step: Step<(Self, Duration, Duration)> = |(gc, min_interval, read_time)| {
-            async move {
-                let result = gc.scan_for_orphans().await.map(|time| *read_time = time);
-                if let Err(error) = &result {
+pub(crate) fn orphan_worker(&self, grace: Duration) -> Worker {
+let interval = grace.clamp(INTERVAL_MIN, INTERVAL_MAX);
+let step: Step<OrphanScanner> = |scanner| { async move {
+let result = scanner.gc.scan_for_orphans(&mut scanner.buckets).await;
+if let Err(error) = &result {
                     log::debug!(%error, "orphan scan failed");
-                }
-                let pause = (*min_interval).max(*read_time * (SCAN_TIME_DIVISOR - 1));
-                Some(NextStep::after(pause).with_error_of(&result))
-            }
-            .boxed()
-        };
-        let state = (self.clone(), min_interval, Duration::ZERO);
-        Worker::new("orphans", NextStep::after(min_interval), state, step)
-            .counting("extents", || ORPHANS.get())
-    }
+}
+Some(NextStep::after(scanner.interval).with_error_of(&result))
+}.boxed() };
+let scanner = OrphanScanner { gc: self.clone(), interval, buckets: None };
+Worker::new("orphans", NextStep::after(interval), scanner, step).counting("extents", || ORPHANS.get())
+}
 
-    /// Runs one pass. Returns the time spent reading rows.
-    async fn scan_for_orphans(&self) -> Result<Duration, CatalogError> {
-        let mut pass = OrphanPass { progress: self.progress()?, ..OrphanPass::default() };
-        let (first_layout, mut from) = (self.catalog.coordinator.layout()?, Some(Vec::new()));
-        while let Some(start) = from {
-            let (rows, next) = self.page_of_extents(start).await?;
-            let mut suspects = self.suspects(rows, &mut pass).await?;
-            self.remove_referenced(&mut suspects).await;
-            for (object, suspects) in suspects {
-                probe::sometimes("a possible orphan is checked against a quorum");
-                if let Err(error) = self.queue_orphans(&object, suspects).await {
-                    log::debug!(%error, "reference check of a possible orphan failed and will be retried");
-                    pass.failed_partitions.insert(self.partition_of(&object)?);
-                }
-                self.throttle(KEY_PAUSE).await;
-            }
-            self.throttle(Duration::ZERO).await;
-            from = next;
-        }
-        self.delete_purged_orphans(&mut pass).await?;
-        // A partition that was split off during the pass has been checked only in part against its
-        // own watermark. The ranges of a deleted bucket no longer need an entry.
-        pass.watermarks.retain(|partition, _| first_layout.has_partition(*partition));
-        pass.progress.retain(|partition, _| first_layout.has_partition(*partition));
-        let read_time = pass.read_time;
-        self.store_progress(pass).await.map(|()| read_time)
-    }
+/// Checks the new extents that a watermark has passed, and all extents of deleted buckets.
+async fn scan_for_orphans(&self, buckets: &mut Option<BTreeSet<BucketId>>) -> Result<(), CatalogError> {
+let (catalog, mut watermarks) = (&self.catalog, Watermarks::new());
+if buckets.is_none() {
+let groups = catalog.index_groups(CHECKED_EXTENTS, size_of::<BucketId>()).await?;
+*buckets = Some(groups.iter().filter_map(|(bucket, _)| bucket_of(bucket)).collect());
+}
+let buckets = buckets.get_or_insert_default();
+let deleted: Vec<BucketId> = buckets.iter().copied().filter(|it| catalog.registry.is_deleted(*it)).collect();
+for bucket in deleted {
+let range = KeyRange::prefix([CHECKED_EXTENTS, bucket.as_bytes()].concat());
+if self.check_extents(range.start.len(), range, &mut watermarks).await? == 0 { buckets.remove(&bucket); }
+}
+for (shard, value) in catalog.index_groups(UNCHECKED_EXTENTS, SHARD_BYTES).await? {
+let Some((n, routing)) = value.split_first() else { continue };
+buckets.extend(bucket_of(&shard));
+let passed = self.highest_watermark(routing, usize::from(*n).max(1), &mut watermarks).await?;
+let start = [UNCHECKED_EXTENTS, &shard].concat();
+let end = [&start[..], &passed.0.saturating_add(1).to_be_bytes()].concat();
+self.check_extents(end.len(), KeyRange { start, end: Some(end) }, &mut watermarks).await?;
+}
+self.delete_purged_orphans(&mut watermarks).await
+}
 
-    /// Sleeps for `pause`, plus an additional delay while the node is busy with client requests.
-    pub(super) async fn throttle(&self, pause: Duration) {
-        let busy = u64::from(self.catalog.coordinator.replica().pause_millis());
-        self.catalog.coordinator.context().clock.sleep(pause + Duration::from_millis(busy)).await;
-    }
+/// Returns the latest start time that an extent of `shard` can have if it is due for its check.
+async fn highest_watermark(&self, shard: &[u8], n: usize, watermarks: &mut Watermarks) -> Result<HybridTime, CatalogError> {
+if bucket_of(shard).is_some_and(|it| self.catalog.registry.is_deleted(it)) || is_planted(Mutation::OrphansEarly) {
+return Ok(HybridTime(u64::MAX));
+}
+let (layout, mut highest) = (self.catalog.coordinator.layout()?, HybridTime::default());
+for partition in layout.partitions_of_shard(shard) {
+highest = highest.max(self.cached_watermark(&layout, partition, n, watermarks).await?);
+}
+Ok(highest)
+}
 
-    fn progress(&self) -> Result<BTreeMap<Partition, HybridTime>, CatalogError> {
-        let stored = self.catalog.coordinator.replica().rows().get(Family::Local, PROGRESS_KEY);
-        let Some(stored) = stored.map_err(ReplicationError::from)? else {
-            return Ok(BTreeMap::new());
-        };
-        // If the progress record is corrupt, all partitions are scanned again.
-        let progress = decode_format::<ScanProgress>(&stored).unwrap_or_default();
-        Ok(progress.partitions.into_iter().map(|(number, time)| (number.into(), time)).collect())
-    }
+/// Checks the extents in a range of the job index, whose keys hold the extent's row from
+/// `row_offset` on. Returns the number of entries.
+async fn check_extents(&self, row_offset: usize, range: KeyRange, watermarks: &mut Watermarks) -> Result<usize, CatalogError> {
+let (mut cursor, mut count) = (IndexCursor::new(range, Pace::FULL), 0);
+while let Some(page) = cursor.next_page(&self.catalog).await? {
+count += page.len();
+let (mut suspects, mut unchecked) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+for (entry, _) in page {
+let row = RowKey::parse(TableId::Extents, &entry.slice(row_offset.min(entry.len())..));
+let Some(row) = row else { continue };
+let Some((object, suspect)) = self.suspect(&row, &entry, watermarks).await? else { continue };
+unchecked.extend(entry.starts_with(UNCHECKED_EXTENTS).then(|| (object.clone(), row)));
+suspects.entry(object).or_default().push(suspect);
+}
+let failed = Box::pin(self.check_suspects(suspects)).await;
+unchecked.retain(|(object, _)| !failed.contains(object));
+let moves: Vec<_> = unchecked.iter().map(|(_, row)| self.mark_checked(row)).collect();
+// An extent that stays listed is checked again, so a full disk does not stop the pass.
+drop(join_all(moves).await);
+}
+Ok(count)
+}
 
-    async fn store_progress(&self, pass: OrphanPass) -> Result<(), CatalogError> {
-        let OrphanPass { mut progress, mut watermarks, failed_partitions, .. } = pass;
-        // A partition with a failed check keeps its earlier progress, so only this pass is
-        // repeated.
-        watermarks.retain(|partition, _| !failed_partitions.contains(partition));
-        progress.extend(watermarks);
-        let partitions =
-            progress.into_iter().map(|(number, time)| (number.as_u32(), time)).collect();
-        let stored = encode_format(&ScanProgress { partitions })?;
-        let mut batch = Batch::new();
-        batch.put(Family::Local, PROGRESS_KEY, stored);
-        let rows = self.catalog.coordinator.replica().rows();
-        Ok(rows.commit(batch).await.map_err(ReplicationError::from)?)
-    }
+/// Queues the orphans among `suspects`, and returns the objects whose check failed.
+async fn check_suspects(&self, mut suspects: BTreeMap<ObjectName, Vec<OrphanCandidate>>) -> BTreeSet<ObjectName> {
+self.remove_referenced(&mut suspects).await;
+let (clock, mut failed) = (&self.catalog.coordinator.context().clock, BTreeSet::new());
+for (object, suspects) in suspects {
+probe::sometimes("a possible orphan is checked against a quorum");
+if let Err(error) = self.queue_orphans(&object, suspects).await {
+                log::debug!(%error, "reference check of a possible orphan failed and will be retried");
+failed.insert(object);
+}
+clock.sleep(KEY_PAUSE + self.catalog.pause_for_clients()).await;
+}
+failed
+}
 
-    /// Returns the keys of the next page of local extent rows.
-    async fn page_of_extents(
-        &self,
-        start: Vec<u8>,
-    ) -> Result<(Vec<RowKey>, Option<Vec<u8>>), CatalogError> {
-        let rows = self.catalog.coordinator.replica().rows();
-        let page = rows.scan_with(move |meta| {
-            let mut keys = Vec::new();
-            let mut next = None;
-            meta.scan(Family::ExtentRows, &KeyRange { start, end: None }, &mut |key, _| {
-                if keys.len() >= PAGE_EXTENTS {
-                    next = Some(key.to_vec());
-                    return Visit::Stop;
-                }
-                if let Some((routing, sort)) =
-                    key.get(4..).and_then(|rest| rest.split_last_chunk::<16>())
-                {
-                    keys.push(RowKey {
-                        table: TableId::Extents,
-                        routing: Bytes::copy_from_slice(routing),
-                        sort: Bytes::copy_from_slice(sort),
-                    });
-                }
-                Visit::Next
-            })?;
-            Ok((keys, next))
-        });
-        Ok(page.await.map_err(ReplicationError::from)?)
-    }
+async fn mark_checked(&self, row: &RowKey) -> Result<(), CatalogError> {
+self.catalog.edit_entries(row, |entries, batch| {
+if let [entry] = entries && let Some(checked) = &entry.successor {
+batch.delete(Family::Local, entry.key.clone());
+batch.put(Family::Local, checked.clone(), Bytes::new());
+}
+}).await
+}
 
-    /// Returns the extents among `rows` that the watermark has passed since the previous check.
-    async fn suspects(
-        &self,
-        rows: Vec<RowKey>,
-        pass: &mut OrphanPass,
-    ) -> Result<BTreeMap<ObjectName, Vec<OrphanCandidate>>, CatalogError> {
-        let layout = self.catalog.coordinator.layout()?;
-        let mut suspects: BTreeMap<ObjectName, Vec<OrphanCandidate>> = BTreeMap::new();
-        let clock = &self.catalog.coordinator.context().clock;
-        for key in rows {
-            let partition = key.partition(&layout);
-            let started_at = clock.monotonic();
-            let stored = self
-                .catalog
-                .coordinator
-                .replica()
-                .fetch(&key, partition, ReadDetail::Record)
-                .await?;
-            pass.read_time += clock.monotonic().since(started_at);
-            let Some(record) = stored.record else { continue };
-            let row = decode_format::<ExtentRow>(&record)?;
-            let extent = extent_of(&key).map(|id| row.named(id));
-            let (ExtentState::Live, Some(object), Some(extent)) = (row.state, row.object, extent)
-            else {
-                continue;
-            };
-            let n = usize::from(row.n).max(1);
-            // A deleted bucket accepts no writes, and its rows are not deleted individually.
-            let is_bucket_deleted = self.is_in_deleted_bucket(&object);
-            if !is_bucket_deleted && !self.watermark_has_passed(&object, n, row.begun, pass).await?
-            {
-                continue;
-            }
-            let attached = key.routing == object.routing;
-            let role = if attached { ExtentRole::Attached } else { ExtentRole::Standalone };
-            let suspect =
-                OrphanCandidate { candidate: Candidate { extent, role }, n, started_at: row.begun };
-            suspects.entry(object).or_default().push(suspect);
-        }
-        Ok(suspects)
-    }
+/// Returns the extent of an index entry and its object, if the extent is due for its check.
+async fn suspect(&self, key: &RowKey, entry: &Bytes, watermarks: &mut Watermarks) -> Result<Option<(ObjectName, OrphanCandidate)>, CatalogError> {
+let Some(record) = self.catalog.indexed_record(key, entry).await? else { return Ok(None) };
+let row = decode_format::<ExtentRow>(&record)?;
+let extent = extent_of(key).map(|id| row.named(id));
+let (Some(object), Some(extent)) = (row.object, extent) else { return Ok(None) };
+let n = usize::from(row.n).max(1);
+// A deleted bucket accepts no writes, and its rows are not deleted individually.
+if !self.is_in_deleted_bucket(&object) && !self.watermark_has_passed(&object, n, row.begun, watermarks).await? { return Ok(None); }
+let role = if key.routing == object.routing { ExtentRole::Attached } else { ExtentRole::Standalone };
+let candidate = Candidate { extent, role };
+Ok(Some((object, OrphanCandidate { candidate, n, started_at: row.begun })))
+}
 
-    /// Returns whether the watermark of the object's partition has passed `started_at` since the
-    /// previous check.
-    async fn watermark_has_passed(
-        &self,
-        object: &ObjectName,
-        n: usize,
-        started_at: HybridTime,
-        pass: &mut OrphanPass,
-    ) -> Result<bool, CatalogError> {
-        let layout = self.catalog.coordinator.layout()?;
-        let partition = layout.partition_of_key(&object.routing, &object.sort);
-        let before = pass.progress.get(&partition).copied().unwrap_or_default();
-        if started_at <= before {
-            return Ok(false);
-        }
-        let watermark = match pass.watermarks.get(&partition) {
-            Some(watermark) => *watermark,
-            None => {
-                let watermark = self.purge_watermark_of(&layout, partition, n).await?.max(before);
-                pass.watermarks.insert(partition, watermark);
-                watermark
-            }
-        };
-        Ok(started_at <= watermark || is_planted(Mutation::OrphansEarly))
-    }
+
+
+
+
+
+
+
+
+
+
+/// Returns whether the watermark of the object's partition has passed `started_at`.
+async fn watermark_has_passed(&self, object: &ObjectName, n: usize, started_at: HybridTime, watermarks: &mut Watermarks) -> Result<bool, CatalogError> {
+let layout = self.catalog.coordinator.layout()?;
+let partition = layout.partition_of_key(&object.routing, &object.sort);
+let watermark = self.cached_watermark(&layout, partition, n, watermarks).await?;
+let is_known = watermark > HybridTime::default();
+Ok((is_known && started_at <= watermark) || is_planted(Mutation::OrphansEarly))
+}
+
+async fn cached_watermark(&self, layout: &Layout, partition: Partition, n: usize, watermarks: &mut Watermarks) -> Result<HybridTime, CatalogError> {
+if let Some(watermark) = watermarks.get(&partition) { return Ok(*watermark); }
+let watermark = self.purge_watermark_of(layout, partition, n).await?;
+Ok(*watermarks.entry(partition).or_insert(watermark))
+}
 
     /// Returns a purge watermark that covers all keys of a partition in `layout`, even if it has
     /// since been split. Queries the partition's replicas if this node is not one of them.
@@ -383,7 +319,7 @@ impl GarbageCollector {
             ORPHANS.inc();
             probe::sometimes("an orphan is found");
         }
-        Ok(rows.commit(batch).await.map_err(ReplicationError::from)?)
+        self.catalog.commit_for_jobs(batch).await
     }
 
     /// Returns all versions that may reference an extent. A replica keeps the name of its original,
@@ -485,15 +421,13 @@ impl GarbageCollector {
     }
 
     /// Deletes local extent data whose row was purged, if the extent is unreferenced.
-    async fn delete_purged_orphans(&self, pass: &mut OrphanPass) -> Result<(), CatalogError> {
+    async fn delete_purged_orphans(&self, watermarks: &mut Watermarks) -> Result<(), CatalogError> {
         for (extent, record) in self.catalog.blobs.registrar().purged_extents() {
             let Some(origin) = record.origin else { continue };
             let n = usize::from(record.n).max(1);
             let object = origin.object;
-            // The extent may be older than the recorded progress, because its row was missing
-            // during earlier passes.
-            pass.progress.remove(&self.partition_of(&object)?);
-            if !self.watermark_has_passed(&object, n, record.begun, pass).await? {
+            
+            if !self.watermark_has_passed(&object, n, record.begun, watermarks).await? {
                 continue;
             }
             // The members of a pack may be in several ranges, each with its own watermark.

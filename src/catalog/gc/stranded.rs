@@ -62,7 +62,7 @@ impl GarbageCollector {
                 log::debug!(%error, "reference check of stranded extents failed");
                 result = Err(error);
             }
-            self.throttle(Duration::ZERO).await;
+            self.catalog.yield_to_clients().await;
         }
         if is_recheck {
             let now = clock.monotonic();

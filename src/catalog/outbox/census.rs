@@ -4,6 +4,7 @@
 //! backlogs through gossip. Every node adds up those backlogs to enforce the limits, so a backlog
 //! can exceed its limit by the writes of a few seconds.
 
+use std::sync::atomic::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
+use crate::jobs::Assignment;
 use crate::error::CatalogError;
 use crate::messages::{CatalogReply, CatalogRequest};
 use crate::outbox_index::{IndexEntry, LaneId, read_page, whole_index};
@@ -18,7 +20,7 @@ use crate::outbox_state::{SubscriptionBacklog, TargetBacklog};
 use crate::service::Catalog;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::{NextStep, Step, UnixMillis, Worker};
-use quorate_base::ring::{Layout, Partition};
+use quorate_base::ring::{Partition};
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::{Gossip, Liveness, facts};
 use quorate_cluster::tables::{Level, ReplicaSet, ReplicationError, RowKey};
@@ -64,17 +66,15 @@ fn may_process(bucket: &BucketRecord, id: SubscriptionId) -> bool {
 
 /// The assignment of a bucket's rows to the nodes that deliver their changes.
 pub(super) struct Responsibility {
-    pub(super) bucket: Arc<BucketRecord>,
-    catalog: Catalog,
-    layout: Arc<Layout>,
+    pub(super) bucket: Arc<BucketRecord>, node: NodeId,
+    assignment: Arc<Assignment>,
     by_partition: BTreeMap<Partition, Option<NodeId>>,
 }
 
 impl Responsibility {
     fn for_bucket(catalog: &Catalog, lane: LaneId) -> Option<Self> {
         let bucket = catalog.registry.bucket_by_id(lane.bucket)?;
-        let layout = catalog.coordinator.layout().ok()?;
-        Some(Self { bucket, catalog: catalog.clone(), layout, by_partition: BTreeMap::new() })
+        let assignment = catalog.assignment().ok()?; Some(Self { bucket, assignment, node: catalog.coordinator.context().node, by_partition: BTreeMap::new() })
     }
 
     /// Returns the assignment for a lane, or `None` if the lane must not process its rows now.
@@ -84,16 +84,16 @@ impl Responsibility {
 
     /// Returns the first replica of a row that appears to be up.
     fn node_for(&mut self, row: &RowKey) -> Option<NodeId> {
-        let partition = row.partition(&self.layout);
+        let partition = row.partition(self.assignment.layout());
         *self.by_partition.entry(partition).or_insert_with(|| {
-            let replicas = ReplicaSet::of(&self.layout, partition);
-            self.catalog.coordinator.first_live(replicas.owners(usize::from(self.bucket.n)))
+            let replicas = ReplicaSet::of(self.assignment.layout(), partition);
+            let replicas = replicas.owners(usize::from(self.bucket.n)); replicas.iter().copied().find(|node| !self.assignment.down().contains(node))
         })
     }
 
     /// Returns whether this node delivers the changes of a row.
     pub(super) fn is_mine(&mut self, row: &RowKey) -> bool {
-        self.node_for(row) == Some(self.catalog.coordinator.context().node)
+        self.node_for(row) == Some(self.node)
     }
 }
 
@@ -103,13 +103,15 @@ struct LaneCount {
     pending: u64,
     oldest: Option<UnixMillis>,
     has_overdue: bool,
+/// Whether a change is so recent that a later census may treat it differently.
+has_recent: bool,
     /// Overdue rows, by the other node that is responsible for them.
     to_report: BTreeMap<NodeId, Vec<RowKey>>,
 }
 
 impl LaneCount {
     fn add(&mut self, entry: IndexEntry, now: UnixMillis) {
-        if self.responsibility.is_mine(&entry.row) {
+        self.has_recent |= now.0.abs_diff(entry.oldest.0) < REPORT_MILLIS; if self.responsibility.is_mine(&entry.row) {
             self.pending += u64::from(entry.count);
             self.oldest.get_or_insert(entry.oldest);
             self.has_overdue |= is_overdue(entry.oldest, now);
@@ -134,6 +136,10 @@ pub(super) struct Census {
     /// The label values of the gauges, and the gossip value, as last published.
     labels: BTreeSet<(String, Purpose)>,
     published: String,
+/// The assignment and the counter of bucket changes at the last census.
+inputs: Option<(Arc<Assignment>, u64)>,
+/// The last counts, if they stay valid until the index or `inputs` change.
+settled: Option<BTreeMap<LaneId, LaneCount>>,
 }
 
 impl Census {
@@ -144,24 +150,37 @@ impl Census {
     ) -> Worker {
         let (idle, labels, published) = (BTreeMap::new(), BTreeSet::new(), String::new());
         let step: Step<Self> = |census| census.step().map(Some).boxed();
-        let census = Self { catalog, gossip, delivery, idle, labels, published };
+        let census = Self { catalog, gossip, delivery, idle, labels, published, inputs: None, settled: None };
         Worker::new("outbox-census", NextStep::after(INTERVAL), census, step)
     }
 
     async fn step(&mut self) -> NextStep {
         let clock = Arc::clone(&self.catalog.coordinator.context().clock);
         let started = clock.monotonic();
-        let counted = self.count().await;
+        let is_unchanged = self.is_unchanged();
+let settled = self.settled.take().filter(|_| is_unchanged);
+// A count can miss a change that was announced earlier and is not durable yet.
+let is_settled = settled.is_some() || (is_unchanged && self.catalog.coordinator.replica().rows().waiting() == 0);
+let counted = match settled { Some(lanes) => Ok(lanes), None => self.count().await };
         let pause = INTERVAL.max(clock.monotonic().since(started) * (TIME_DIVISOR - 1));
         let next = NextStep::after(pause).with_error_of(&counted);
         if let Ok(lanes) = counted {
             self.publish(&lanes, clock.wall());
-            self.schedule(lanes);
+            self.schedule(&lanes); self.settled = Some(lanes).filter(|lanes| is_settled && lanes.values().all(|it| !it.has_recent));
         }
         next
     }
 
-    async fn count(&self) -> Result<BTreeMap<LaneId, LaneCount>, CatalogError> {
+    /// Returns whether the index, the assignment and the buckets are as they were at the last call.
+fn is_unchanged(&mut self) -> bool {
+let is_index_changed = self.catalog.outbox.is_index_changed.swap(false, Ordering::AcqRel);
+let Ok(assignment) = self.catalog.assignment() else { return false };
+let buckets = self.catalog.registry.bucket_changes();
+let before = self.inputs.replace((Arc::clone(&assignment), buckets));
+!is_index_changed && before.is_some_and(|it| Arc::ptr_eq(&it.0, &assignment) && it.1 == buckets)
+}
+
+async fn count(&self) -> Result<BTreeMap<LaneId, LaneCount>, CatalogError> {
         let (coordinator, mut lanes) = (&self.catalog.coordinator, BTreeMap::new());
         let (now, mut rest) = (coordinator.context().clock.wall(), Some(whole_index()));
         while let Some(range) = rest {
@@ -173,7 +192,7 @@ impl Census {
                         responsibility: Responsibility::for_bucket(&self.catalog, entry.lane)?,
                         pending: 0,
                         oldest: None,
-                        has_overdue: false,
+                        has_overdue: false, has_recent: false,
                         to_report: BTreeMap::new(),
                     })
                 });
@@ -187,16 +206,14 @@ impl Census {
     }
 
     /// Requests sweeps, reports the rows of other nodes, and stops idle lanes.
-    fn schedule(&mut self, lanes: BTreeMap<LaneId, LaneCount>) {
-        let (state, mut reports) = (&self.catalog.outbox, Vec::new());
-        for (lane, count) in lanes {
+    fn schedule(&mut self, lanes: &BTreeMap<LaneId, LaneCount>) { let (state, mut reports) = (&self.catalog.outbox, Vec::new()); for (&lane, count) in lanes {
             if !may_process(&count.responsibility.bucket, lane.subscription) {
                 continue;
             }
             if count.has_overdue {
                 state.post(lane, |inbox| inbox.needs_sweep = true);
             }
-            for (node, rows) in count.to_report {
+            for (node, rows) in count.to_report.clone() {
                 let rows = rows.into_iter().map(|row| (row.table, row.routing, row.sort)).collect();
                 reports.push((node, CatalogRequest::OverdueRows { lane, rows }));
             }

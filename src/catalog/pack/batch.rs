@@ -1,56 +1,20 @@
-//! The rules that select bodies for packing and divide them into packs. This module performs no
-//! I/O.
+//! The rules that divide bodies into packs. This module performs no I/O.
 
-use crate::rows::{BodyLocation, StoredObject};
+use crate::jobs::{is_efficient, stripe_bytes};
 use quorate_base::types::{ByteCount, Code};
-use quorate_blob::{CHUNK_BYTES, EXTENT_BYTES_MAX};
+use quorate_blob::{EXTENT_BYTES_MAX};
 
 use super::index::ENTRY_OVERHEAD;
 use super::members::PackMember;
 
 /// The maximum number of members of a pack. It bounds the reads of one review.
 const MEMBERS_MAX: usize = 4_096;
-/// The disk space that a pack may take, in percent of what its code needs for full stripes. With
-/// 4+2, a byte then costs at most 1.59.
-const OVERHEAD_PERCENT_MAX: u64 = 106;
-/// The length, in stripes, from which an erasure-coded body stays in its own extent.
-const OWN_EXTENT_STRIPES: u64 = 4;
-const CHUNK: u64 = CHUNK_BYTES as u64;
 
-/// Returns the number of data bytes in one stripe.
-pub(super) fn stripe_bytes(code: Code) -> u64 {
-    code.data() as u64 * CHUNK
-}
 
-/// Returns whether an extent of `length` bytes wastes little space on the parity of its last
-/// stripe. Each parity chunk is as long as the first data chunk of its stripe.
-fn is_efficient(code: Code, length: u64) -> bool {
-    let stripe = stripe_bytes(code);
-    let parity = (length / stripe * CHUNK + (length % stripe).min(CHUNK)) * code.parity() as u64;
-    (length + parity) * code.data() as u64 * 100
-        <= length * code.fragments() as u64 * OVERHEAD_PERCENT_MAX
-}
 
-/// Returns whether the body of `object` takes less space in a pack with `code`. `small_max` is the
-/// size up to which bodies are replicated in every class.
-pub(super) fn qualifies(object: &StoredObject, code: Code, small_max: ByteCount) -> bool {
-    match &object.body {
-        BodyLocation::Attached(_) => true,
-        BodyLocation::Extents(extents) => match extents[..] {
-            // The re-encoder handles a replicated body that is long enough for its own stripe.
-            [extent] if extent.code.is_none() => {
-                object.has_small_body(small_max) || extent.length <= stripe_bytes(code) - CHUNK
-            }
-            [extent] => {
-                extent.code == Some(code)
-                    && extent.length < OWN_EXTENT_STRIPES * stripe_bytes(code)
-                    && !is_efficient(code, extent.length)
-            }
-            _ => false,
-        },
-        BodyLocation::Inline { .. } | BodyLocation::Manifest(_) | BodyLocation::Packed(_) => false,
-    }
-}
+
+
+
 
 /// Returns the largest number of leading `members` that form an efficient pack, which may be zero.
 pub(super) fn efficient_prefix<'a>(

@@ -9,20 +9,14 @@ use futures_util::future::try_join_all;
 
 use crate::error::CatalogError;
 use crate::row_keys::object_row_of;
-use crate::rows::{
-    BodyLocation, ObjectRow, StoredObject, VersionId, VersionLocation, VersionRow, VersionState,
-    parse_version_key, version_row_of, versions_prefix,
-};
+use crate::rows::{BodyLocation, ObjectRow, StoredObject, VersionId, VersionLocation, VersionRow, VersionState, parse_version_key, version_row_of, versions_prefix};
 use crate::service::{Catalog, ReplicationParams};
-use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::probe;
 use quorate_base::types::Key;
 use quorate_blob::{BlobError, CHUNK_BYTES, ExtentRef, ObjectName};
-use quorate_cluster::tables::{
-    HeldBy, Outcome, ReadDetail, Record, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
-};
+use quorate_cluster::tables::{HeldBy, Outcome, ReadDetail, Record, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId};
 use quorate_registry::settings::StorageClass;
 
 use super::index::{IndexEntry, PackIndex, is_beyond, key_bounds};
@@ -69,32 +63,31 @@ impl PackRef<'_> {
 }
 
 /// An object version as one row stores it.
-pub(super) struct RowVersion {
+pub(crate) struct RowVersion {
     pub(super) key: Key,
     pub(super) version: VersionId,
-    pub(super) written: HybridTime,
-    pub(super) object: StoredObject,
+    pub(crate) object: StoredObject,
 }
 
 impl RowVersion {
     /// Decodes a row of the objects or versions table. Returns `None` if it holds no object.
-    pub(super) fn decode(
+    pub(crate) fn decode(
         table: TableId,
         sort: &Bytes,
         record: &[u8],
     ) -> Result<Option<Self>, CatalogError> {
-        let found = |key: Bytes, version, written, object: Option<StoredObject>| {
-            Some(Self { key: Key::new(key).ok()?, version, written, object: object? })
+        let found = |key: Bytes, version, object: Option<StoredObject>| {
+            Some(Self { key: Key::new(key).ok()?, version, object: object? })
         };
         if table == TableId::Objects {
             let row = decode_format::<ObjectRow>(record)?;
             let Some(state) = VersionState::of(&row) else { return Ok(None) };
-            return Ok(found(sort.clone(), state.id(), row.written(), row.object));
+            return Ok(found(sort.clone(), state.id(), row.object));
         }
         let stored = decode_format::<VersionRow>(record)?.stored;
         Ok(stored.zip(parse_version_key(sort)).and_then(|(stored, (key, name))| {
             let version = if stored.is_null { VersionId::Null } else { VersionId::Named(name) };
-            found(key, version, stored.written, stored.object)
+            found(key, version, stored.object)
         }))
     }
 }

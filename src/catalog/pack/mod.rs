@@ -4,7 +4,7 @@
 //! which are object versions of one index shard, and continues with their bodies. A member's record
 //! references a byte range of the pack. A member is *live* while a GET of it would read that range.
 //!
-//! Each node scans its own rows, and packs the bodies of the rows for which it is the first live
+//! Each node reads its job index, and packs the bodies of the rows for which it is the first live
 //! replica. A write that drops a reference to a pack stores a [note](notes) in the same batch. The
 //! pack collector (`gc/packs.rs`) gathers the notes of a pack and reads the rows of its members. It
 //! frees a pack without live members, and *repacks* a sparse one by moving its live members out.
@@ -58,6 +58,6 @@ mod scan;
 mod write;
 
 pub(super) use index::{PackIndex, member_partitions};
-pub(super) use members::{PackMember, PackRef};
+pub(super) use members::{PackMember, PackRef, RowVersion};
 pub(super) use metrics::{DEAD_BYTES, PACKING_FAILURES, PACKS_FREED, PACKS_REPACKED};
 pub(super) use notes::{NOTES_PREFIX, NoteState, PackNote, PackNotes, ReviewDelays};

@@ -116,7 +116,9 @@ impl ReviewDelays {
 
     /// Returns whether a pack with `dead` of `total` bytes should be repacked.
     pub(crate) fn is_wasteful(&self, dead: u64, total: u64, since: HybridTime) -> bool {
-        let after = self.settings.repack_after;
+        // The segment logs need half of the period to erase a freed pack, and the reviews and grace
+// periods need some of the rest.
+let after = self.settings.repack_after / 5 * 2;
         self.is_sparse(dead, total)
             || (dead > 0 && !after.is_zero() && self.has_passed(since, after))
     }
@@ -210,19 +212,19 @@ mod tests {
 
     #[test]
     fn few_deletions_are_gathered_for_a_day() {
-        let notes = [note(NoteState::Dropped, 10, 0), note(NoteState::Dropped, 20, 5)];
+        let notes = [note(NoteState::Dropped, 5, 0), note(NoteState::Dropped, 10, 5)];
         assert_eq!(due_hour(&notes, 0), Some(24));
     }
 
     #[test]
     fn sparse_pack_is_reviewed_after_a_pause_by_one_replica_at_a_time() {
-        let notes = [note(NoteState::Reviewed, 20, 0), note(NoteState::Dropped, 11, 5)];
+        let notes = [note(NoteState::Reviewed, 10, 0), note(NoteState::Dropped, 6, 5)];
         assert_eq!([0, 1].map(|rank| due_hour(&notes, rank)), [Some(6), Some(9)]);
     }
 
     #[test]
-    fn one_deletion_leads_to_a_repack_after_thirty_days() {
-        assert_eq!(due_hour(&[note(NoteState::Reviewed, 1, 0)], 0), Some(30 * 24));
+    fn one_deletion_leads_to_a_repack_after_twelve_days() {
+        assert_eq!(due_hour(&[note(NoteState::Reviewed, 1, 0)], 0), Some(12 * 24));
     }
 
     #[test]

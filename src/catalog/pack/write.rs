@@ -6,23 +6,24 @@ use bytes::{Bytes, BytesMut};
 use futures_util::TryStreamExt;
 use futures_util::future::join_all;
 
+use crate::jobs::stripe_bytes;
 use crate::error::CatalogError;
-use crate::objects::{BodySwap, extent_write_params};
+use crate::objects::{BodySwap};
 use crate::rows::{BodyLocation, PackedBody};
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::probe;
 use quorate_base::ring::Layout;
-use quorate_base::types::{ByteCount, Code, Medium, NodeId};
+use quorate_base::types::{ByteCount, Code, Medium};
 use quorate_blob::{BlobWriteParams, ExtentRef};
-use quorate_cluster::membership::{Liveness, facts};
-use quorate_cluster::tables::{Level, Outcome, Repair, ReplicationError};
+use quorate_cluster::membership::{facts};
+use quorate_cluster::tables::{Level, Outcome, Repair};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{StorageAmount, StorageClass};
 use quorate_store::{Batch, Family};
 
-use super::batch::{efficient_prefix, stripe_bytes};
+use super::batch::{efficient_prefix};
 use super::index::{IndexEntry, PackIndex};
 use super::members::{CONCURRENT_MEMBERS, PackMember, PackRef};
 use super::metrics::{PACKED_BYTES, PACKED_OBJECTS, PACKS_WRITTEN};
@@ -40,11 +41,7 @@ fn unavailable(reason: String) -> CatalogError {
 }
 
 impl Catalog {
-    /// Returns whether `node` appears to be running.
-    pub(super) fn appears_up(&self, node: NodeId) -> bool {
-        node == self.coordinator.context().node
-            || self.coordinator.peers().liveness(node) == Liveness::Up
-    }
+
 
     /// Returns the reason why this node must not pack or repack now, if there is one.
     pub(crate) async fn packing_obstacle(&self, repair: &Repair) -> Option<String> {
@@ -66,7 +63,7 @@ impl Catalog {
     /// Returns the reason why a pack with `code` cannot get all its fragments now, if there is one.
     pub(crate) fn missing_nodes(&self, layout: &Layout, code: Code) -> Option<String> {
         let storing = layout.members().iter().filter(|member| member.capacity.0 > 0);
-        let up = storing.filter(|member| self.appears_up(member.node)).count();
+        let up = storing.filter(|member| self.coordinator.is_live(member.node)).count();
         (up < code.fragments()).then(|| {
             let needed = code.fragments();
             format!("{code} needs {needed} storage nodes and {up} are up: start the other nodes")
@@ -230,9 +227,9 @@ impl Catalog {
         PACKS_WRITTEN.inc();
         // This note stays unless every member ends up referencing the pack.
         let note = PackNote::dropped(pack, (params.object, bucket.n), pack.length, context.date());
-        let (rows, mut batch) = (self.coordinator.replica().rows(), Batch::new());
+        let mut batch = Batch::new();
         note.store(&mut batch)?;
-        rows.commit(batch).await.map_err(ReplicationError::from)?;
+        self.commit_for_jobs(batch).await?;
         let took = context.clock.monotonic().since(started);
         let pause = self.blobs.fetcher().pause_after_copy(ByteCount(pack.length), took);
         context.clock.sleep(pause).await;
@@ -242,7 +239,7 @@ impl Catalog {
         if moved.objects == members.len() as u64 {
             let mut batch = Batch::new();
             batch.delete(Family::Unrefs, note.key());
-            rows.commit(batch).await.map_err(ReplicationError::from)?;
+            self.commit_for_jobs(batch).await?;
         }
         Ok(moved)
     }

@@ -6,8 +6,9 @@
 //!
 //! The first live replica of each shard is responsible for that shard. The job counts the
 //! shard's bodies that differ from the [policy](super::encoding_policy), rewrites them, and counts
-//! again. It checks a shard when the node starts, when the policy changes, when a record with a
-//! mismatching extent arrives, and once a day.
+//! again. 
+//! It finds those bodies in the [job index](super::jobs). Only a shrinking plan makes it scan the
+//! records, because the plan must not depend on the index.
 //!
 //! A *shrinking plan* is a membership change that shortens the preference lists by removing nodes.
 //! An extent is *too wide* if it has more fragments than storage nodes would remain. The plan waits
@@ -46,4 +47,5 @@ mod progress;
 mod rewrite;
 mod scan;
 mod schedule;
+mod suspects;
 mod worker;

@@ -7,12 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 
 use crate::messages::{CatalogReply, CatalogRequest};
-use crate::reencode_backlog::WrittenForm;
 use crate::scan_ranges::segments_of;
 use crate::service::Catalog;
 use quorate_base::ring::{Layout, LayoutVersion, ShardSegment};
-use quorate_base::types::{Code, NodeId, ReencodingProgress};
-use quorate_cluster::membership::Liveness;
+use quorate_base::types::{Code, ReencodingProgress};
 use quorate_registry::settings::{StorageAmount, StorageClass};
 use quorate_registry::{BucketRecord, call_peer};
 
@@ -35,12 +33,9 @@ pub(super) fn may_be_too_wide(layout: &Layout, bucket: &BucketRecord) -> bool {
 }
 
 impl Catalog {
-    pub(super) fn is_node_up(&self, node: NodeId) -> bool {
-        node == self.coordinator.context().node
-            || self.coordinator.peers().liveness(node) == Liveness::Up
-    }
 
-    /// Returns the shards of `bucket` that this node re-encodes.
+
+    /// Returns the shards of `bucket` that this node checks for a plan.
     ///
     /// Among a shard's replicas that are not declared lost, the first one always selects the shard.
     /// A plan waits for all of these nodes. Differing liveness views therefore never leave a shard
@@ -71,7 +66,7 @@ impl Catalog {
             bytes_left: left.bytes,
             objects_done: done.objects,
             bytes_done: done.bytes,
-            shards_unchecked: shards.values().filter(|it| it.census.is_none()).count() as u64,
+            shards_unchecked: shards.values().filter(|it| it.census.is_none()).count() as u64 + u64::from(!self.jobs.is_complete()),
             blocks_plan,
             waits: waits.into_iter().take(WAITS_MAX).cloned().collect(),
         }
@@ -80,11 +75,7 @@ impl Catalog {
     /// Returns whether all of this node's shards are free of extents that are too wide for `plan`.
     fn is_cleared(&self, layout: &Layout, plan: LayoutVersion) -> bool {
         let nodes = layout.target().storage_nodes();
-        let is_wide = |written: &WrittenForm| match written {
-            WrittenForm::Extent(_, form) => form.code.is_some_and(|code| code.fragments() > nodes),
-            WrittenForm::Part(code) => code.fragments() > nodes,
-            WrittenForm::Manifest(_) => false,
-        };
+        let is_wide = |code: &Code| code.fragments() > nodes;
         let is_clear = |shard: ShardSegment| {
             let has_new_wide_extent = self
                 .backlog

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use crate::jobs::RowForm;
 use crate::encoding_policy::{EncodingPolicy, ExtentForm, Mismatch};
 use crate::error::CatalogError;
 use crate::row_keys::{object_row, parse_upload_or_part_key, upload_row};
@@ -94,6 +95,8 @@ pub(super) struct Shard<'a> {
     pub(super) segment: &'a ShardSegment,
     pub(super) policy: &'a EncodingPolicy,
     pub(super) level: Level,
+/// The forms to look up in the job index, or `None` to scan all records.
+pub(super) forms: Option<&'a [RowForm]>,
 }
 
 impl Shard<'_> {
@@ -172,7 +175,27 @@ impl Catalog {
         cursor: &Cursor,
     ) -> Result<(Vec<ScannedBody>, Option<Cursor>), CatalogError> {
         let table = cursor.table;
-        let query = ScanQuery {
+        let (entries, next) = self.records_at(shard, cursor).await?;
+        let (mut bodies, mut upload) = (Vec::new(), None);
+        let small_max = self.limits.attached_max;
+        for entry in entries {
+            let ScanEntry::Row { sort, record } = entry else { continue };
+            let at = Cursor { table, from: sort };
+            let body = match table {
+                TableId::Uploads => self.body_of_upload(shard, at, &record, &mut upload).await?,
+                TableId::Versions => body_of_version(at, &record, small_max)?,
+                _ => body_of_object(at, &record, small_max)?,
+            };
+            bodies.extend(body.filter(|body| shard.may_differ(body)));
+        }
+        let next = next.map(|from| Cursor { table, from });
+        Ok((bodies, next.or_else(|| cursor.next_table(shard.bucket))))
+    }
+
+    /// Returns the records in the page at `cursor`, and the sort key of the next page.
+async fn records_at(&self, shard: Shard<'_>, cursor: &Cursor) -> Result<(Vec<ScanEntry>, Option<Bytes>), CatalogError> {
+let table = cursor.table;
+let Some(forms) = shard.forms else { let query = ScanQuery {
             table,
             slices: vec![shard.routing.clone()],
             prefix: Bytes::new(),
@@ -183,24 +206,17 @@ impl Catalog {
             level: shard.level,
             shown: ScanVisibility::Ordinary,
         };
-        let page = self.coordinator.scan_within(&query, Some(shard.segment)).await?;
-        let (mut bodies, mut upload) = (Vec::new(), None);
-        let small_max = self.limits.attached_max;
-        for entry in page.entries {
-            let ScanEntry::Row { sort, record } = entry else { continue };
-            let at = Cursor { table, from: sort };
-            let body = match table {
-                TableId::Uploads => self.body_of_upload(shard, at, &record, &mut upload).await?,
-                TableId::Versions => body_of_version(at, &record, small_max)?,
-                _ => body_of_object(at, &record, small_max)?,
-            };
-            bodies.extend(body.filter(|body| shard.may_differ(body)));
-        }
-        let next = page.next.map(|from| Cursor { table, from });
-        Ok((bodies, next.or_else(|| cursor.next_table(shard.bucket))))
-    }
+        let page = self.coordinator.scan_within(&query, Some(shard.segment)).await?; return Ok((page.entries, page.next)); };
+let (bodies, next) = self.indexed_bodies(shard.segment, forms, (table, &cursor.from)).await?;
+let mut entries = Vec::new();
+for body in bodies {
+let record = self.indexed_record(&body.row, &body.entry).await?;
+entries.extend(record.map(|record| ScanEntry::Row { sort: body.row.sort, record }));
+}
+Ok((entries, next))
+}
 
-    async fn body_of_upload(
+async fn body_of_upload(
         &self,
         shard: Shard<'_>,
         cursor: Cursor,

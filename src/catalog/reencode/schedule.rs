@@ -128,7 +128,12 @@ impl Schedule {
         Pass { kind, cursor, started_at: now, found, has_rewritten: false, failure: None }
     }
 
-    /// Records a failure and backs off.
+    /// Returns whether no plan, pass or write needs the shard at the moment.
+pub(super) fn is_idle(&self) -> bool {
+self.plan.is_none() && self.is_counted && self.pass.is_none() && !self.is_dirty
+}
+
+/// Records a failure and backs off.
     pub(super) fn fail(&mut self, failure: Option<String>, now: Monotonic) {
         let limit = if self.plan.is_some() { BACKOFF_MAX_IN_PLAN } else { BACKOFF_MAX };
         self.retry_at = now + ExponentialBackoff::new(BACKOFF_MIN, limit).delay(self.failures);
@@ -171,7 +176,9 @@ impl Schedule {
             now + now.since(pass.started_at).saturating_mul(PAUSE_FACTOR).max(PAUSE_MIN);
         self.count_at = match self.plan {
             Some(_) if is_narrow && !is_settled => self.settled_at,
-            _ if is_complete && pass.found.0.is_empty() => now + RECOUNT_INTERVAL,
+            // The job index reports when clients delete the remaining objects.
+None if is_complete => now + RECOUNT_INTERVAL,
+_ if is_complete && pass.found.0.is_empty() => now + RECOUNT_INTERVAL,
             // Recount soon, so that the health warning clears if clients delete the remaining
             // objects.
             _ => self.pause_ends_at,

@@ -3,22 +3,19 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 
+use crate::jobs::RowCursor;
 use crate::error::CatalogError;
 use crate::key_generation::KeyGeneration;
-use crate::key_messages::{
-    CountPage, CountScope, Dependents, KeyCallError, KeyReply, KeyRequest, RowCursor,
-    storage_members,
-};
+use crate::key_messages::{CountPage, CountScope, Dependents, KeyCallError, KeyReply, KeyRequest, storage_members};
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_base::types::{BucketId, NodeId};
 use quorate_cluster::tables::{LocalRow, TableId};
 use quorate_registry::bucket_of;
 
 use super::handle::KeyRotation;
-use super::references::references;
+use super::references::{TABLES, references};
 
 /// How long a node counts before it returns a page.
 const PAGE_TIME: Duration = Duration::from_millis(500);
@@ -138,17 +135,15 @@ impl KeyRotation<'_> {
         &self,
         from: RowCursor,
     ) -> Result<CountPage, CatalogError> {
-        let (clock, replica) =
-            (&*self.catalog.coordinator.context().clock, self.catalog.coordinator.replica());
+        let clock = &*self.catalog.coordinator.context().clock;
         let until = deadline_in(clock, PAGE_TIME);
         let (mut counts, mut corrupt, mut next) = (Counts::new(), 0, Some(from));
         while let Some(cursor) = next.take() {
-            let Some(table) = cursor.current_table() else { break };
-            let page = replica.local_page(table, Bytes::new(), &cursor.key).await?;
-            for row in &page.rows {
+            let (rows, following) = self.catalog.local_rows_at(&TABLES, &[], &cursor).await?;
+            for row in &rows {
                 corrupt += u64::from(self.count_references_of(row, &mut counts).is_err());
             }
-            next = cursor.continued_at(page.next);
+            next = following;
             if clock.monotonic() >= until || counts.len() >= PAGE_COUNTS {
                 break;
             }

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use crate::encryption::Encryption;
 use crate::error::CatalogError;
 use crate::key_generation::KeyGeneration;
-use crate::key_messages::RowCursor;
 use crate::row_keys::parse_upload_or_part_key;
 use crate::rows::{ObjectRow, UploadKind, UploadRow, UploadState, VersionRow, parse_version_key};
 use crate::values::{KvRow, KvValue, RegisterRow};
@@ -15,27 +14,11 @@ use quorate_base::types::Key;
 use quorate_cluster::tables::{Change, ReplicationError, RowKey, TableId};
 use quorate_registry::KeyName;
 
-/// The tables that hold wrapped keys or encrypted values. A [`RowCursor`] indexes this list, so
+/// The tables that hold wrapped keys or encrypted values. A `RowCursor` indexes this list, so
 /// only append to it.
-const TABLES: [TableId; 5] =
+pub(super) const TABLES: [TableId; 5] =
     [TableId::Objects, TableId::Versions, TableId::Uploads, TableId::Kv, TableId::Registers];
 
-impl RowCursor {
-    /// Returns the cursor's table, or `None` if the cursor is past the last table.
-    pub(super) fn current_table(&self) -> Option<TableId> {
-        TABLES.get(usize::from(self.table)).copied()
-    }
-
-    /// Returns a cursor at `key` in the same table, or at the start of the next table if `key` is
-    /// `None`. Returns `None` after the last table.
-    pub(super) fn continued_at(&self, key: Option<Bytes>) -> Option<Self> {
-        let next = match key {
-            Some(key) => Self { table: self.table, key },
-            None => Self { table: self.table.saturating_add(1), key: Bytes::new() },
-        };
-        next.current_table().map(|_| next)
-    }
-}
 
 /// Returns the object key or KV key to which a row belongs.
 pub(super) fn client_key(row: &RowKey) -> Option<Key> {

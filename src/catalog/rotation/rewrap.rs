@@ -12,10 +12,9 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use crate::jobs::RowCursor;
 use crate::error::CatalogError;
-use crate::key_messages::{
-    KeyCallError, KeyReply, KeyRequest, RewrapPage, RowCursor, send_key_request, storage_members,
-};
+use crate::key_messages::{KeyCallError, KeyReply, KeyRequest, RewrapPage, send_key_request, storage_members};
 use crate::rows::VersionId;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{deadline_in, log};
@@ -24,7 +23,7 @@ use quorate_cluster::tables::{LocalRow, Outcome, ReplicaSet, Revision};
 use quorate_registry::BucketRecord;
 
 use super::handle::KeyRotation;
-use super::references::{EncryptedRecord, WrappedPart, client_key};
+use super::references::{EncryptedRecord, TABLES, WrappedPart, client_key};
 
 /// How long a node rewraps before it returns a page.
 const PAGE_TIME: Duration = Duration::from_secs(1);
@@ -157,24 +156,22 @@ impl KeyRotation<'_> {
             let reason = "this node does not know the bucket".to_owned();
             return Err(CatalogError::Unavailable { outcome: Outcome::None, reason });
         };
-        let (clock, replica) =
-            (&*self.catalog.coordinator.context().clock, self.catalog.coordinator.replica());
+        let clock = &*self.catalog.coordinator.context().clock;
         let until = deadline_in(clock, PAGE_TIME);
-        let routing = Bytes::copy_from_slice(bucket.id.as_bytes());
+        
         let (mut done, mut next) = (RewrapPage::default(), Some(from));
         while let Some(cursor) = next.take() {
-            let Some(table) = cursor.current_table() else { break };
-            let page = replica.local_page(table, routing.clone(), &cursor.key).await?;
-            for batch in page.rows.chunks(BATCH_ROWS) {
+            let (rows, following) = self.catalog.local_rows_at(&TABLES, bucket.id.as_bytes(), &cursor).await?;
+            for batch in rows.chunks(BATCH_ROWS) {
                 let has_progress = done.seen + done.rewrapped > 0 || !done.left.is_empty();
                 if has_progress && (clock.monotonic() >= until || done.left.len() >= PAGE_FAILURES)
                 {
                     let key = batch.first().map(|first| first.row.stored(first.partition));
-                    return Ok(RewrapPage { next: cursor.continued_at(key), ..done });
+                    return Ok(RewrapPage { next: key.map(|key| RowCursor { table: cursor.table, key }), ..done });
                 }
                 self.rewrap_batch(&bucket, batch, &mut done).await?;
             }
-            next = cursor.continued_at(page.next);
+            next = following;
             if clock.monotonic() >= until {
                 break;
             }
@@ -213,10 +210,7 @@ impl KeyRotation<'_> {
             }
         }
         join_all(outgoing.into_iter().map(|(peer, batch)| self.send_revisions(peer, batch))).await;
-        let pause = u64::from(self.catalog.coordinator.replica().pause_millis());
-        if pause > 0 {
-            context.clock.sleep(Duration::from_millis(pause)).await;
-        }
+        self.catalog.yield_to_clients().await;
         Ok(())
     }
 

@@ -103,9 +103,9 @@ impl Catalog {
                 if let Err(error) = &result {
                     log::debug!(%error, "failed to delete expired keys");
                 }
-                let pause = u64::from(reclaimer.catalog.coordinator.replica().pause_millis());
+                
                 let pause =
-                    if let Ok(true) = result { Duration::from_millis(pause) } else { PAUSE };
+                    if let Ok(true) = result { reclaimer.catalog.pause_for_clients() } else { PAUSE };
                 Some(NextStep::after(pause).with_error_of(&result))
             }
             .boxed()

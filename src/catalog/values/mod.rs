@@ -45,5 +45,5 @@ pub(super) use kv_row::KvRow;
 pub use listing::{KV_PAGE_BYTES_MAX, KvListed, KvListedPage, KvListing};
 pub(super) use page_start::LastKeysQuery;
 pub(super) use register_row::RegisterRow;
-pub(super) use state::usage_of_row;
+pub(super) use state::stored_size;
 pub(super) use value::KvValue;

@@ -13,7 +13,6 @@ use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_cluster::tables::{Outcome, ServiceLevel, TableId};
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::StorageAmount;
 
 use super::data_types::{decode_amount, decode_members, encode_members, member_of};
 use super::handle::KvStore;
@@ -132,10 +131,10 @@ pub(super) enum KeyRecord {
     Register(RegisterRow),
 }
 
-/// Returns the usage of a key-value row at `now`. A key counts as one object.
-pub(crate) fn usage_of_row(table: TableId, row: &[u8], now: UnixMillis) -> StorageAmount {
-    let summary = KeyRecord::decode(table, row).ok().and_then(|record| record.summary(now));
-    summary.map(|summary| StorageAmount::one(summary.bytes)).unwrap_or_default()
+/// Returns the size of the values in a row, or `None` if it has none. An expired value counts until
+/// it is removed.
+pub(crate) fn stored_size(table: TableId, row: &[u8]) -> Result<Option<u64>, FormatError> {
+Ok(KeyRecord::decode(table, row)?.summary(UnixMillis(0)).map(|summary| summary.bytes))
 }
 
 impl KeyRecord {

@@ -1,0 +1,48 @@
+//! The times at which entries of the garbage collection queue become due. This module performs no I/O.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::jobs::{NEVER, PageSummary};
+use quorate_base::codec::decode_format;
+
+use super::queue::{GcEntry, GcEntryKey, GcEntryKind};
+
+/// The delays before queue entries become due.
+#[derive(Clone, Copy)]
+pub(super) struct GcDelays {
+    /// The delay for extents and for the parts of closed uploads.
+    pub(super) grace: Duration,
+    /// The full read grace period, regardless of free space.
+    pub(super) full_grace: Duration,
+    /// The delay for unfinished completions. It only needs to outlast the request that started the
+    /// completion.
+    pub(super) completing: Duration,
+    /// The delay for the records of closed uploads.
+    pub(super) upload_retention: Duration,
+    /// The longest pause after a key. It is zero when free space is low.
+    pub(super) pause: Duration,
+}
+
+impl GcDelays {
+/// Returns the delay of an entry on the first replica.
+pub(super) const fn of(&self, entry: &GcEntry) -> Duration {
+match entry.kind {
+GcEntryKind::Upload => self.upload_retention,
+GcEntryKind::Completing => self.completing,
+GcEntryKind::Parts | GcEntryKind::Extent { .. } | GcEntryKind::Version => self.grace,
+}
+}
+
+/// Returns the summary of a page of the queue, or `None` if the page is empty.
+pub(super) fn summarize(&self, rows: &[(GcEntryKey, Bytes)]) -> Option<PageSummary> {
+let due = rows.iter().map(|(_, value)| {
+let Ok(entry) = decode_format::<GcEntry>(value) else { return NEVER };
+let delay = u64::try_from(self.of(&entry).as_millis()).unwrap_or(NEVER);
+entry.since.millis().saturating_add(delay)
+});
+Some(PageSummary { due: due.min()?, amount: rows.len() as u64 })
+}
+}
+

@@ -1,0 +1,252 @@
+//! The lifecycle worker and its schedule, which lists this node's keys by the time of their next
+//! action.
+//!
+//! Each pass schedules the keys that the write hook has recorded as changed, and then applies the
+//! rules to the keys that are due. All keys of a bucket are read only after its rules have changed,
+//! and when the job index is rebuilt or verified. Every replica keeps the schedule, and only this
+//! worker writes it. A key stays due until an action changes one of its rows.
+//!
+//! The schedule identifies keys by a *name*, which is their shard followed by their
+//! [stem](key_stem).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+
+use crate::error::CatalogError;
+use crate::jobs::{CHANGED_KEYS, IndexCursor, NEVER, Pace, RULES, RowCursor, SHARD_BYTES, WatchedRules, key_stem};
+use quorate_base::codec::{encode_message, murmur128};
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, log};
+use quorate_base::ring::{Layout, ShardSegment};
+use quorate_base::types::BucketId;
+use quorate_cluster::tables::{Level, ReplicationError, TableId};
+use quorate_registry::settings::lifecycle::common_prefix;
+use quorate_registry::{BucketRecord, bucket_of};
+use quorate_store::{Batch, Family, KeyRange};
+
+use super::handle::GarbageCollector;
+use super::lifecycle::Obstacles;
+use super::lifecycle_keys::{DueTimes, due_times};
+
+/// The schedule, keyed by time and name.
+const DUE: &[u8] = b"jobs/due/";
+/// The time of each name in the schedule.
+const SCHEDULED: &[u8] = b"jobs/scheduled/";
+const TIME_BYTES: usize = 8;
+/// The tables that have a row for every key to which a rule can apply.
+const TABLES: [TableId; 2] = [TableId::Uploads, TableId::Objects];
+/// The number of passes per day, and the shortest pause between passes.
+const PASSES_PER_DAY: u32 = 4;
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The time for which a pass schedules existing keys before it attends to the keys that are due.
+const SCHEDULING_TIME_MAX: Duration = Duration::from_secs(3_600);
+
+/// Returns the keys that a name stands for.
+fn keys_named(layout: &Layout, name: &Bytes) -> Option<ShardSegment> {
+    let (shard, stem) = name.split_at_checked(SHARD_BYTES)?;
+    Some(ShardSegment {
+        partition: layout.partition_of_key(shard, stem),
+        routing: name.slice(..SHARD_BYTES),
+        start: name.slice(SHARD_BYTES..),
+        end: Some([stem, &[1]].concat().into()),
+    })
+}
+
+/// Adds the move of a name from its stored time to `due` to `batch`.
+fn move_name(name: &[u8], stored: Option<Bytes>, due: u64, batch: &mut Batch) {
+    let time = (due < NEVER).then(|| Bytes::copy_from_slice(&due.to_be_bytes()));
+    if stored == time {
+        return;
+    }
+    if let Some(stored) = stored {
+        batch.delete(Family::Local, [DUE, &stored, name].concat());
+    }
+    match time {
+        Some(time) => {
+            batch.put(Family::Local, [DUE, &time, name].concat(), Bytes::new());
+            batch.put(Family::Local, [SCHEDULED, name].concat(), time);
+        }
+        None => batch.delete(Family::Local, [SCHEDULED, name].concat()),
+    }
+}
+
+struct LifecycleWorker {
+    gc: GarbageCollector,
+    day: Duration,
+    /// The buckets with rules, as of the start of the pass.
+    buckets: Arc<BTreeMap<BucketId, Arc<BucketRecord>>>,
+}
+
+impl GarbageCollector {
+    /// Returns the worker that applies lifecycle rules. `day` is the length of a day in those rules.
+    pub(crate) fn lifecycle_worker(&self, day: Duration) -> Worker {
+        let step: Step<LifecycleWorker> = |worker| worker.step().map(Some).boxed();
+        // Run the first pass early, so that a node that restarts frequently still applies the rules.
+        let first = (day / PASSES_PER_DAY / PASSES_PER_DAY).max(PAUSE_MIN);
+        let worker = LifecycleWorker { gc: self.clone(), day, buckets: Arc::default() };
+        Worker::new("lifecycle", NextStep::after(first), worker, step)
+    }
+}
+
+impl LifecycleWorker {
+    async fn step(&mut self) -> NextStep {
+        let result = Box::pin(self.run_pass()).await;
+        if let Err(error) = &result {
+            log::warn!(%error, "lifecycle pass failed and will be retried");
+        }
+        let is_unfinished = result.is_ok() && !self.unscheduled().is_empty();
+        let pause = if is_unfinished { Duration::ZERO } else { self.day / PASSES_PER_DAY };
+        NextStep::after(pause.max(PAUSE_MIN)).with_error_of(&result)
+    }
+
+    async fn run_pass(&mut self) -> Result<(), CatalogError> {
+        let mut buckets = self.gc.catalog.registry.buckets();
+        buckets.retain(|it| it.level == Level::Strong && it.settings.lifecycle.iter().any(|rule| rule.enabled));
+        self.buckets = Arc::new(buckets.into_iter().map(|bucket| (bucket.id, bucket)).collect());
+        self.watch_rules().await?;
+        let (deadline, mut result) = (self.gc.catalog.monotonic() + SCHEDULING_TIME_MAX, Ok(()));
+        for (bucket, rules) in self.unscheduled() {
+            result = result.and(self.schedule_existing(bucket, rules, deadline).await);
+        }
+        result = result.and(self.schedule_changed().await);
+        result.and(Box::pin(self.apply_due()).await)
+    }
+
+    fn unscheduled(&self) -> BTreeMap<BucketId, WatchedRules> {
+        let mut all = self.gc.catalog.jobs.rules.read().clone();
+        all.retain(|_, rules| rules.unscheduled.is_some());
+        all
+    }
+
+    /// Makes the write hook record the changes to which the current rules can apply.
+    async fn watch_rules(&self) -> Result<(), CatalogError> {
+        let jobs = &self.gc.catalog.jobs;
+        let mut watched = jobs.rules.read().clone();
+        for bucket in self.buckets.values() {
+            let (rules, small) = (&bucket.settings.lifecycle, bucket.settings.small_objects);
+            let inputs = encode_message(&(rules, small, self.day, jobs.pass_id()))?;
+            let fingerprint = Bytes::copy_from_slice(&murmur128(&inputs).to_be_bytes());
+            if watched.remove(&bucket.id).is_none_or(|it| it.fingerprint != fingerprint) {
+                let prefix = Bytes::copy_from_slice(key_stem(TableId::Objects, common_prefix(rules).as_bytes()));
+                let unscheduled = Some(RowCursor::default());
+                self.store_rules(bucket.id, WatchedRules { fingerprint, prefix, unscheduled }).await?;
+            }
+        }
+        for bucket in watched.into_keys() {
+            self.forget_bucket(bucket).await?;
+        }
+        Ok(())
+    }
+
+    async fn store_rules(&self, bucket: BucketId, rules: WatchedRules) -> Result<(), CatalogError> {
+        let mut batch = Batch::new();
+        batch.put(Family::Local, [RULES, bucket.as_bytes()].concat(), encode_message(&rules)?);
+        self.gc.catalog.commit_for_jobs(batch).await?;
+        self.gc.catalog.jobs.rules.write().insert(bucket, rules);
+        Ok(())
+    }
+
+    /// Removes the schedule of a bucket that no longer has rules.
+    async fn forget_bucket(&self, bucket: BucketId) -> Result<(), CatalogError> {
+        // If the same rules return after a crash, they must not match the partial schedule.
+        self.store_rules(bucket, WatchedRules::default()).await?;
+        let (catalog, prefix) = (&self.gc.catalog, [SCHEDULED, bucket.as_bytes()].concat());
+        let mut cursor = IndexCursor::new(KeyRange::prefix(prefix), Pace::HALF);
+        while let Some(page) = cursor.next_page(catalog).await? {
+            let mut batch = Batch::new();
+            for (key, time) in page {
+                move_name(&key[SCHEDULED.len()..], Some(time), NEVER, &mut batch);
+            }
+            catalog.commit_for_jobs(batch).await?;
+        }
+        catalog.jobs.rules.write().remove(&bucket);
+        let mut batch = Batch::new();
+        batch.delete(Family::Local, [RULES, bucket.as_bytes()].concat());
+        catalog.commit_for_jobs(batch).await
+    }
+
+    async fn schedule_existing(&self, bucket: BucketId, mut rules: WatchedRules, deadline: Monotonic) -> Result<(), CatalogError> {
+        let catalog = &self.gc.catalog;
+        // A write that the hook did not record must be visible to the scan.
+        catalog.await_announced().await;
+        while let Some(cursor) = rules.unscheduled.take() {
+            let started = catalog.monotonic();
+            let (rows, next) = catalog.local_rows_at(&TABLES, bucket.as_bytes(), &cursor).await?;
+            let mut names = BTreeSet::new();
+            for row in rows.iter().map(|it| &it.row).filter(|row| catalog.jobs.has_rules_for(row)) {
+                names.insert([&row.routing[..], key_stem(row.table, &row.sort)].concat().into());
+            }
+            self.schedule(names, Batch::new()).await?;
+            rules.unscheduled = next;
+            self.store_rules(bucket, rules.clone()).await?;
+            catalog.rest(Pace::HALF, started).await;
+            if started >= deadline {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn schedule_changed(&self) -> Result<(), CatalogError> {
+        let mut cursor = IndexCursor::new(KeyRange::prefix(CHANGED_KEYS), Pace::HALF);
+        while let Some(page) = cursor.next_page(&self.gc.catalog).await? {
+            let (mut names, mut batch) = (BTreeSet::new(), Batch::new());
+            for (key, _) in page {
+                let name = key.get(CHANGED_KEYS.len()..key.len().saturating_sub(1 + TIME_BYTES));
+                names.extend(name.map(Bytes::copy_from_slice));
+                batch.delete(Family::Local, key);
+            }
+            self.schedule(names, batch).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores the due times of `names` together with `batch`, and returns those times.
+    async fn schedule(&self, names: BTreeSet<Bytes>, mut batch: Batch) -> Result<Vec<(ShardSegment, DueTimes)>, CatalogError> {
+        let (catalog, buckets, day) = (&self.gc.catalog, Arc::clone(&self.buckets), self.day);
+        let layout = catalog.coordinator.layout()?;
+        let evaluated = catalog.coordinator.replica().rows().scan_with(move |meta| {
+            let mut all = Vec::new();
+            for name in names {
+                let Some(keys) = keys_named(&layout, &name) else { continue };
+                let bucket = bucket_of(&name).and_then(|id| buckets.get(&id));
+                let due = bucket.map_or(DueTimes::NONE, |it| due_times(meta, it, &keys, day));
+                let stored = meta.get(Family::Local, &[SCHEDULED, &name].concat())?;
+                move_name(&name, stored, due.first(), &mut batch);
+                all.push((keys, due));
+            }
+            Ok((all, batch))
+        });
+        let (all, batch) = evaluated.await.map_err(ReplicationError::from)?;
+        catalog.commit_for_jobs(batch).await.map(|()| all)
+    }
+
+    /// Applies the rules to the due keys for which this node is responsible.
+    async fn apply_due(&self) -> Result<(), CatalogError> {
+        let (catalog, mut obstacles) = (&self.gc.catalog, Obstacles::default());
+        let now = catalog.coordinator.context().time_of_day().0;
+        let end = [DUE, &now.saturating_add(1).to_be_bytes()].concat();
+        let mut cursor = IndexCursor::new(KeyRange { start: DUE.to_vec(), end: Some(end) }, Pace::FULL);
+        while let Some(page) = cursor.next_page(catalog).await? {
+            let names: BTreeSet<Bytes> = page.iter().filter_map(|(key, _)| key.get(DUE.len() + TIME_BYTES..)).map(Bytes::copy_from_slice).collect();
+            let scheduled = self.schedule(names, Batch::new()).await?;
+            let assignment = catalog.assignment()?;
+            let mut by_bucket: BTreeMap<BucketId, [Vec<ShardSegment>; 2]> = BTreeMap::new();
+            for (keys, due) in scheduled {
+                let bucket = bucket_of(&keys.routing).and_then(|id| self.buckets.get(&id));
+                let own = bucket.filter(|it| assignment.is_responsible(keys.partition, it.n));
+                let Some(bucket) = own else { continue };
+                let [versions, uploads] = by_bucket.entry(bucket.id).or_default();
+                versions.extend((due.versions <= now).then(|| keys.clone()));
+                uploads.extend((due.uploads <= now).then_some(keys));
+            }
+            for (bucket, keys) in by_bucket {
+                Box::pin(self.gc.apply_rules(bucket, keys, self.day, &mut obstacles)).await;
+            }
+        }
+        Ok(())
+    }
+}

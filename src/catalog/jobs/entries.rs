@@ -1,0 +1,169 @@
+//! The entries and the total that the job index derives from one record. All entries are stored in
+//! [`Family::Local`]. This module performs no I/O.
+
+use bytes::Bytes;
+
+use crate::rows::{BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionRow};
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::{FormatError, decode_format};
+use quorate_base::types::ByteCount;
+use quorate_blob::{ExtentRow, ExtentState};
+use quorate_cluster::tables::{Record, RowKey, TableId};
+use quorate_registry::settings::StorageClass;
+use quorate_store::{Batch, Family};
+
+use super::form::{RowForm, RowKind};
+
+/// The bodies in extents, keyed by form, shard, table and sort key. The value is the time of the
+/// write.
+pub(super) const BODIES: &[u8] = b"jobs/body/";
+/// The rows whose manifest has not been read, keyed by table and row. The value identifies the
+/// manifest.
+pub(crate) const UNCHECKED_MANIFESTS: &[u8] = b"jobs/manifest/";
+/// The extents that await their orphan check, keyed by the object's shard, the start time and the
+/// extent's row. The value is the object's replication factor and routing key.
+pub(crate) const UNCHECKED_EXTENTS: &[u8] = b"jobs/new-extent/";
+/// The other live extents, keyed by bucket and row.
+pub(crate) const CHECKED_EXTENTS: &[u8] = b"jobs/extent/";
+/// The changes in buckets with lifecycle rules, keyed by shard, key stem, a zero byte and time.
+pub(crate) const CHANGED_KEYS: &[u8] = b"jobs/changed/";
+
+/// The length of the routing key of an index shard.
+pub(crate) const SHARD_BYTES: usize = 18;
+
+/// Returns the *stem* of a row's object key, which ends before the first zero byte. A stem has the
+/// same encoding in all tables, and no range boundary divides its keys.
+pub(crate) fn key_stem(table: TableId, sort: &[u8]) -> &[u8] {
+    let key = sort.get(usize::from(table == TableId::Uploads)..).unwrap_or_default();
+    key.split(|byte| *byte == 0).next().unwrap_or_default()
+}
+
+/// Returns the key prefix of the bodies of one form in one table of a shard.
+pub(super) fn bodies_prefix(form: RowForm, shard: &[u8], table: TableId) -> Vec<u8> {
+    [BODIES, &form.to_bytes(), shard, &[table.number()]].concat()
+}
+
+fn body_key(form: RowForm, row: &RowKey) -> Bytes {
+    [BODIES, &form.to_bytes(), &row.routing, &[row.table.number()], &row.sort].concat().into()
+}
+
+/// An entry that belongs to a record.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct DerivedEntry {
+    pub(crate) key: Bytes,
+    pub(crate) value: Bytes,
+    /// The key to which a job may move the entry after its check.
+    pub(crate) successor: Option<Bytes>,
+}
+
+impl DerivedEntry {
+pub(super) fn has_key(&self, key: &Bytes) -> bool { self.key == *key || self.successor.as_ref() == Some(key) }
+}
+
+/// Everything that the index derives from a record.
+#[derive(Debug, Default)]
+pub(super) struct Derived {
+    pub(super) entries: Vec<DerivedEntry>,
+    /// The total that counts the row, and the row's size in bytes.
+    pub(super) total: Option<(RowForm, u64)>,
+    /// Whether lifecycle rules evaluate the row.
+    pub(super) has_lifecycle: bool,
+}
+
+impl Derived {
+    pub(super) fn of(row: &RowKey, record: Option<&[u8]>, small_max: ByteCount) -> Self {
+        let mut derived = Self::default();
+        if record.is_some_and(|record| derived.add_record(row, record, small_max).is_err()) {
+            derived.total = row.table.is_index().then_some((RowForm::bare(RowKind::Corrupt), 0));
+        }
+        derived
+    }
+
+    fn add_record(&mut self, row: &RowKey, record: &[u8], small_max: ByteCount) -> Result<(), FormatError> {
+        match row.table {
+            TableId::Objects => {
+                let stored = decode_format::<ObjectRow>(record)?;
+                self.has_lifecycle = !stored.is_tombstone();
+                self.add_object(row, stored.object.as_ref(), stored.written(), small_max);
+            }
+            TableId::Versions => {
+                if let Some(stored) = decode_format::<VersionRow>(record)?.stored {
+                    self.has_lifecycle = true;
+                    self.add_object(row, stored.object.as_ref(), stored.written, small_max);
+                }
+            }
+            TableId::Uploads => self.add_upload(row, &decode_format::<UploadRow>(record)?.kind),
+            TableId::Kv | TableId::Registers => {
+                let size = crate::values::stored_size(row.table, record)?;
+                self.total = size.map(|size| (RowForm::bare(RowKind::Value), size));
+            }
+            TableId::Extents => self.add_extent(row, decode_format(record)?),
+            TableId::Buckets | TableId::Credentials | TableId::Layouts => {}
+        }
+        Ok(())
+    }
+
+    fn add_body(&mut self, row: &RowKey, form: RowForm, written: HybridTime) {
+        let value = Bytes::copy_from_slice(&written.millis().to_be_bytes());
+        self.entries.push(DerivedEntry { key: body_key(form, row), value, successor: None });
+    }
+
+    fn add_object(&mut self, row: &RowKey, object: Option<&StoredObject>, written: HybridTime, small_max: ByteCount) {
+        let Some(object) = object else { return };
+        let forms = RowForm::of_object(object, small_max);
+        self.total = forms.first().map(|form| (*form, object.size));
+        for form in forms.into_iter().filter(|form| form.kind != RowKind::Inline) {
+            self.add_body(row, form, written);
+        }
+        if let BodyLocation::Manifest(manifest) = &object.body {
+            self.entries.push(DerivedEntry {
+                key: [UNCHECKED_MANIFESTS, &[row.table.number()], &row.routing, &row.sort].concat().into(),
+                value: manifest.iter().flat_map(|extent| *extent.id.as_bytes()).collect(),
+                successor: Some(body_key(RowForm::bare(RowKind::MixedManifest), row)),
+            });
+        }
+    }
+
+    fn add_upload(&mut self, row: &RowKey, kind: &UploadKind) {
+        match kind {
+            UploadKind::Upload { state: UploadState::Open | UploadState::Completing { .. }, .. } => {
+                self.has_lifecycle = true;
+                self.total = Some((RowForm::bare(RowKind::OpenUpload), 0));
+            }
+            UploadKind::Part { body: BodyLocation::Extents(list) | BodyLocation::Manifest(list), .. } => {
+                let forms = RowForm::of_extents(RowKind::Part, StorageClass::Standard, list);
+                for form in forms.into_iter().filter(|form| form.extent.code.is_some()) {
+                    self.add_body(row, form, HybridTime::default());
+                }
+            }
+            UploadKind::Upload { .. } | UploadKind::Part { .. } | UploadKind::Tombstone => {}
+        }
+    }
+
+    fn add_extent(&mut self, row: &RowKey, extent: ExtentRow) {
+        let (ExtentState::Live, Some(object)) = (extent.state, extent.object) else { return };
+        let mut shard = object.routing.to_vec();
+        shard.resize(SHARD_BYTES, 0);
+        let begun = extent.begun.0.to_be_bytes();
+        self.entries.push(DerivedEntry {
+            key: [UNCHECKED_EXTENTS, &shard, &begun, &row.routing, &row.sort].concat().into(),
+            value: [&[extent.n][..], &object.routing].concat().into(),
+            successor: Some([CHECKED_EXTENTS, &shard[..16], &row.routing, &row.sort].concat().into()),
+        });
+    }
+
+    /// Adds the writes to `batch` that replace these entries with those of `after`.
+    pub(super) fn replace_entries(&self, after: &Self, batch: &mut Batch) {
+        for old in self.entries.iter().filter(|old| !after.entries.contains(old)) {
+            if after.entries.iter().all(|new| new.key != old.key) {
+                batch.delete(Family::Local, old.key.clone());
+            }
+            if let Some(successor) = &old.successor {
+                batch.delete(Family::Local, successor.clone());
+            }
+        }
+        for new in after.entries.iter().filter(|new| !self.entries.contains(new)) {
+            batch.put(Family::Local, new.key.clone(), new.value.clone());
+        }
+    }
+}

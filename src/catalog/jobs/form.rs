@@ -1,0 +1,160 @@
+//! The form of a row, under which the job index lists and counts the row. A form does not depend on
+//! the layout or on the settings of storage classes, so their changes need no new index. This module
+//! performs no I/O.
+
+use crate::encoding_policy::ExtentForm;
+use crate::rows::{BodyLocation, StoredObject};
+use quorate_base::types::{ByteCount, Code, Medium};
+use quorate_blob::{CHUNK_BYTES, ExtentRef};
+use quorate_registry::settings::StorageClass;
+
+/// The disk space that a pack may take, in percent of what its code needs for full stripes. With
+/// 4+2, a byte then costs at most 1.59.
+const OVERHEAD_PERCENT_MAX: u64 = 106;
+/// The length, in stripes, from which an erasure-coded body stays in its own extent.
+const OWN_EXTENT_STRIPES: u64 = 4;
+const CHUNK: u64 = CHUNK_BYTES as u64;
+
+/// Returns the number of data bytes in one stripe.
+pub(crate) fn stripe_bytes(code: Code) -> u64 {
+    code.data() as u64 * CHUNK
+}
+
+/// Returns whether an extent of `length` bytes wastes little space on the parity of its last stripe.
+/// Each parity chunk is as long as the first data chunk of its stripe.
+pub(crate) fn is_efficient(code: Code, length: u64) -> bool {
+    let stripe = stripe_bytes(code);
+    let parity = (length / stripe * CHUNK + (length % stripe).min(CHUNK)) * code.parity() as u64;
+    (length + parity) * code.data() as u64 * 100
+        <= length * code.fragments() as u64 * OVERHEAD_PERCENT_MAX
+}
+
+fn is_padded(extent: &ExtentRef) -> bool {
+    extent.code.is_some_and(|code| {
+        extent.length < OWN_EXTENT_STRIPES * stripe_bytes(code) && !is_efficient(code, extent.length)
+    })
+}
+
+/// The contents of a row. The position of each variant is stored, so only append to the list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RowKind {
+    Inline,
+    Attached,
+    /// A body that is replicated in every class until it is packed.
+    Small,
+    /// A short erasure-coded body that wastes space on the parity of its last stripe.
+    Padded,
+    /// Any other body in extents of its own. A manifest stands for the extents that it lists.
+    Extents,
+    Packed,
+    /// A manifest whose extents may differ from the manifest's own form.
+    MixedManifest,
+    /// An erasure-coded part. Its storage class is stored only in the upload's record.
+    Part,
+    OpenUpload,
+    /// An entry of the key-value API.
+    Value,
+    Corrupt,
+}
+
+impl RowKind {
+    const ALL: [Self; 11] = [
+        Self::Inline, Self::Attached, Self::Small, Self::Padded, Self::Extents, Self::Packed,
+        Self::MixedManifest, Self::Part, Self::OpenUpload, Self::Value, Self::Corrupt,
+    ];
+
+    /// Returns whether a total of this kind counts object versions.
+    pub(crate) fn is_version(self) -> bool {
+        self <= Self::Packed
+    }
+}
+
+/// The properties of a row that decide which jobs need it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RowForm {
+    pub(crate) kind: RowKind,
+    pub(crate) class: StorageClass,
+    pub(crate) extent: ExtentForm,
+}
+
+impl RowForm {
+    /// The length of an encoded form.
+    pub(super) const BYTES: usize = 6;
+
+    pub(super) const fn bare(kind: RowKind) -> Self {
+        Self { kind, class: StorageClass::Standard, extent: ExtentForm::small(Medium::Regular) }
+    }
+
+    /// Returns the form of each of `extents`, regardless of its length.
+    pub(super) fn of_extents(kind: RowKind, class: StorageClass, extents: &[ExtentRef]) -> Vec<Self> {
+        let form = |extent| Self { kind, class, extent: ExtentForm::in_body(extent, usize::MAX) };
+        let mut forms: Vec<Self> = extents.iter().map(form).collect();
+        forms.dedup();
+        forms
+    }
+
+    /// Returns the forms of a body. `small_max` is the size up to which bodies are replicated in
+    /// every class. A record that only points to a version row has no form.
+    pub(crate) fn of_object(object: &StoredObject, small_max: ByteCount) -> Vec<Self> {
+        let class = object.class;
+        match &object.body {
+            BodyLocation::Inline { .. } => vec![Self { class, ..Self::bare(RowKind::Inline) }],
+            BodyLocation::Attached(_) => vec![Self { class, ..Self::bare(RowKind::Attached) }],
+            BodyLocation::Packed(body) => Self::of_extents(RowKind::Packed, class, &[body.pack]),
+            BodyLocation::Manifest(list) => Self::of_extents(RowKind::Extents, class, list),
+            BodyLocation::Extents(extents) => match &extents[..] {
+                [only] if object.has_small_body(small_max) => {
+                    let extent = ExtentForm::small(Medium::of(only.id));
+                    vec![Self { kind: RowKind::Small, class, extent }]
+                }
+                [only] if only.code.is_none() => {
+                    vec![Self { kind: RowKind::Extents, class, extent: ExtentForm::of(only) }]
+                }
+                [only] if is_padded(only) => Self::of_extents(RowKind::Padded, class, extents),
+                _ => Self::of_extents(RowKind::Extents, class, extents),
+            },
+        }
+    }
+
+    /// Returns whether a body of this form takes less space in a pack with `code`.
+    pub(crate) fn is_packable(self, code: Code) -> bool {
+        match self.kind {
+            RowKind::Attached | RowKind::Small => true,
+            RowKind::Padded => self.extent.code == Some(code),
+            // The re-encoder handles a replicated body that is long enough for its own stripe.
+            RowKind::Extents => self.extent.chunks < code.data() as u64,
+            _ => false,
+        }
+    }
+
+    pub(super) fn to_bytes(self) -> [u8; Self::BYTES] {
+        let ExtentForm { code, chunks, medium } = self.extent;
+        let (data, parity) = code.map_or((0, 0), |code| (code.data() as u8, code.parity() as u8));
+        [self.kind as u8, self.class as u8, data, parity, chunks as u8, medium as u8]
+    }
+
+    pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
+        let &[kind, class, data, parity, chunks, medium] = bytes else { return None };
+        let medium = *Medium::ALL.get(usize::from(medium))?;
+        Some(Self {
+            kind: *RowKind::ALL.get(usize::from(kind))?,
+            class: StorageClass::ALL.into_iter().find(|it| *it as u8 == class)?,
+            extent: ExtentForm { code: Code::new(data, parity), chunks: chunks.into(), medium },
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Code, ExtentForm, Medium, RowForm, RowKind, StorageClass};
+
+    #[test]
+    fn forms_keep_their_stored_encoding() {
+        let extent = ExtentForm { code: Code::new(4, 2), chunks: 16, medium: Medium::Regular };
+        for (number, kind) in (0..).zip(RowKind::ALL) {
+            let form = RowForm { kind, class: StorageClass::Glacier, extent };
+            assert_eq!(form.to_bytes(), [number, 6, 4, 2, 16, 1]);
+            assert_eq!(RowForm::parse(&form.to_bytes()), Some(form));
+        }
+    }
+}

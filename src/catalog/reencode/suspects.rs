@@ -1,0 +1,88 @@
+//! The selection of the bodies in the job index that may differ from their storage class.
+//!
+//! The index lists a manifest under the manifest's own form, which normally equals the form of its
+//! extents. Each replica reads a new manifest once, and also lists it as mixed if the forms differ.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+
+use crate::encoding_policy::{EncodingPolicy, ExtentForm};
+use crate::error::CatalogError;
+use crate::jobs::{IndexEntry, RowForm, RowKind, UNCHECKED_MANIFESTS};
+use crate::objects::load_manifest;
+use crate::pack::RowVersion;
+use crate::rows::BodyLocation;
+use crate::service::Catalog;
+use quorate_cluster::tables::{RowKey, TableId};
+use quorate_registry::bucket_of;
+use quorate_registry::settings::StorageClass;
+use quorate_store::{Family, KeyRange};
+
+/// The number of manifests that one step reads.
+const MANIFESTS_PER_STEP: usize = 32;
+
+/// Returns whether a body of `form` may differ from `policy`.
+pub(super) fn is_suspect(policy: &EncodingPolicy, form: RowForm) -> bool {
+    let differs_from = |class| policy.classify(class, form.extent).is_some();
+    match form.kind {
+        RowKind::Small | RowKind::Padded | RowKind::Extents | RowKind::Packed => differs_from(form.class),
+        // A part that suits any class is safe, so it can wait until its upload is completed.
+        RowKind::Part => StorageClass::ALL.into_iter().all(differs_from),
+        RowKind::MixedManifest => true,
+        _ => false,
+    }
+}
+
+impl Catalog {
+    /// Reads some of the unchecked manifests. Returns whether more are waiting.
+    pub(super) async fn check_manifests(&self) -> Result<bool, CatalogError> {
+        if !self.jobs.has_manifests.swap(false, Ordering::AcqRel) {
+            return Ok(false);
+        }
+        let check = async {
+            self.await_announced().await;
+            let page = self.index_entries(KeyRange::prefix(UNCHECKED_MANIFESTS), MANIFESTS_PER_STEP).await?;
+            let checks: Vec<_> = page.iter().map(|it| Box::pin(self.check_manifest(it))).collect();
+            let checked = join_all(checks).await.into_iter().collect::<Result<Vec<bool>, _>>()?;
+            Ok::<_, CatalogError>(checked.len() == MANIFESTS_PER_STEP && checked.contains(&true))
+        };
+        // The removal of an entry sets the flag again.
+        check.await.inspect_err(|_| self.jobs.has_manifests.store(true, Ordering::Release))
+    }
+
+    /// Reads the manifest that an entry names. Returns `false` if the row has no manifest.
+    async fn check_manifest(&self, (key, value): &IndexEntry) -> Result<bool, CatalogError> {
+        let table = key.get(UNCHECKED_MANIFESTS.len()).copied().and_then(TableId::from_number);
+        let row = table.and_then(|it| RowKey::parse(it, &key.slice(UNCHECKED_MANIFESTS.len() + 1..)));
+        let Some(row) = row else { return Ok(false) };
+        let Some(record) = self.indexed_record(&row, key).await? else { return Ok(false) };
+        // The count reports a manifest that cannot be read.
+        let is_uniform = self.is_uniform(&row, &record).await.unwrap_or(false);
+        self.edit_entries(&row, |entries, batch| {
+            let Some(entry) = entries.iter().find(|entry| entry.key == *key) else { return };
+            let Some(mixed) = entry.successor.clone().filter(|_| entry.value == *value) else {
+                // Another manifest has replaced the one that was read.
+                return batch.put(Family::Local, key.clone(), entry.value.clone());
+            };
+            batch.delete(Family::Local, key.clone());
+            match is_uniform {
+                true => batch.delete(Family::Local, mixed),
+                false => batch.put(Family::Local, mixed, Bytes::new()),
+            }
+        }).await?;
+        Ok(true)
+    }
+
+    /// Returns whether a record's manifest and all its extents have one form.
+    async fn is_uniform(&self, row: &RowKey, record: &[u8]) -> Option<bool> {
+        let bucket = self.registry.bucket_by_id(bucket_of(&row.routing)?)?;
+        let body = RowVersion::decode(row.table, &row.sort, record).ok()??.object.body;
+        let BodyLocation::Manifest(manifest) = body else { return None };
+        let extents = load_manifest(&self.blobs, &manifest, usize::from(bucket.n)).await.ok()?;
+        let mut forms = manifest.iter().chain(&extents).map(|it| ExtentForm::in_body(it, usize::MAX));
+        let first = forms.next()?;
+        Some(forms.all(|form| form == first))
+    }
+}
