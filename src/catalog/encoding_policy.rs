@@ -151,8 +151,6 @@ impl EncodingPolicy {
         self.media.0.get(&class).copied()
     }
 
-
-
     /// Returns the code to which long extents of `class` are re-encoded.
     pub(super) fn code(&self, class: StorageClass) -> Option<Code> {
         self.rules.get(&class).and_then(|rule| rule.code)

@@ -12,11 +12,9 @@ use quorate_cluster::tables::{Coordinator, Revision};
 use quorate_network::net::{Message, PeerError};
 use quorate_registry::{KeyName, REGISTRY_SERVICE};
 
-use super::jobs::RowCursor;
 use super::error::CatalogError;
+use super::jobs::RowCursor;
 use super::key_generation::KeyGeneration;
-
-
 
 /// The numbers of records that cannot be decrypted without a key generation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! The in-memory state that the write hook, the writers and the dispatcher share. All of it can be
 //! lost, because the outbox index schedules the same work again.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
 use arc_swap::ArcSwap;
@@ -96,8 +96,8 @@ pub(super) struct OutboxState {
     pub(super) lanes: Mutex<BTreeMap<LaneId, Arc<LaneMailbox>>>,
     /// The signal that `lanes` has changed.
     pub(super) lanes_changed: Arc<Notify>,
-/// Whether the outbox index has changed since the last census.
-pub(super) is_index_changed: AtomicBool,
+    /// Whether the outbox index has changed since the last census.
+    pub(super) is_index_changed: AtomicBool,
     /// The backlogs for which this node is responsible, as of the last census.
     pub(super) local_backlogs: ArcSwap<Vec<SubscriptionBacklog>>,
     /// The overdue changes of the whole cluster, as of the last census.
@@ -122,19 +122,22 @@ impl OutboxState {
     }
 
     /// Adds the removal of a row's index entries to `batch`.
-pub(super) fn unindex(&self, row: &RowKey, record: &[u8], batch: &mut Batch) {
-if let Some(outbox) = outbox_in(row.table, record) {
-self.is_index_changed.store(true, Ordering::Release);
-replace_entries(&entries_of(row, Some(&outbox)), &[], batch);
-}
-}
+    pub(super) fn unindex(&self, row: &RowKey, record: &[u8], batch: &mut Batch) {
+        if let Some(outbox) = outbox_in(row.table, record) {
+            self.is_index_changed.store(true, Ordering::Release);
+            replace_entries(&entries_of(row, Some(&outbox)), &[], batch);
+        }
+    }
 
-/// Adds the index writes for a changed row to `batch`, and announces a new pending change.
+    /// Adds the index writes for a changed row to `batch`, and announces a new pending change.
     pub(super) fn index_change(&self, change: &Change<'_>, batch: &mut Batch) {
         let row = change.row;
         let before = change.before.and_then(|record| outbox_in(row.table, record));
         let after = outbox_in(row.table, change.after);
-        if before.is_some() || after.is_some() { self.is_index_changed.store(true, Ordering::Release); } let entries = entries_of(row, after.as_deref());
+        if before.is_some() || after.is_some() {
+            self.is_index_changed.store(true, Ordering::Release);
+        }
+        let entries = entries_of(row, after.as_deref());
         replace_entries(&entries_of(row, before.as_deref()), &entries, batch);
         let (Some(after), known) = (after, before.map_or(0, |outbox| outbox.sequencer)) else {
             return;
@@ -150,5 +153,3 @@ replace_entries(&entries_of(row, Some(&outbox)), &[], batch);
         }
     }
 }
-
-

@@ -1,6 +1,6 @@
 //! The settings of packing, and the in-memory state that the packer shares with the rest of the node.
 
-use std::collections::{BTreeMap};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::types::{BucketId, ByteCount};
 use quorate_registry::settings::StorageAmount;
-
 
 /// Settings for packing small objects into erasure-coded extents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +21,7 @@ pub struct PackSettings {
     /// The share of live data, in percent, below which a pack is repacked. The default is 85.
     pub repack_below: u32,
     /// The time within which deleted data leaves the disks, however much live data surrounds it.
-/// Zero disables this rule. The default is 30 days.
+    /// Zero disables this rule. The default is 30 days.
     pub repack_after: Duration,
 }
 
@@ -61,8 +60,8 @@ impl PackingStatus {
 /// The shared packing state of one node.
 #[derive(Default)]
 pub(super) struct PackState {
-/// The reason why each bucket waits for this node, or `None` if the node does not pack.
-pub(super) wait_reasons: Mutex<Option<BTreeMap<BucketId, String>>>,
-/// The lock that a task holds while it buffers bodies, so that a node buffers at most one pack.
-pub(super) buffer: tokio::sync::Mutex<()>,
+    /// The reason why each bucket waits for this node, or `None` if the node does not pack.
+    pub(super) wait_reasons: Mutex<Option<BTreeMap<BucketId, String>>>,
+    /// The lock that a task holds while it buffers bodies, so that a node buffers at most one pack.
+    pub(super) buffer: tokio::sync::Mutex<()>,
 }

@@ -67,8 +67,8 @@ pub struct BucketCounts {
     pub usage: Usage,
     /// The part of `usage.objects` that belongs to the key-value API.
     pub values: StorageAmount,
-/// The size of the object versions of each storage class, in declaration order.
-pub class_bytes: [u64; 8],
+    /// The size of the object versions of each storage class, in declaration order.
+    pub class_bytes: [u64; 8],
     /// Whether every shard was counted. Otherwise the amounts are lower bounds.
     pub is_complete: bool,
 }
@@ -196,7 +196,9 @@ impl Catalog {
         }
         while !pending.is_empty() {
             let mut by_node: BTreeMap<NodeId, Vec<PendingCount>> = BTreeMap::new();
-            for (keys, mut replicas) in pending.split_off(pending.len().saturating_sub(SEGMENTS_PER_QUERY)) {
+            for (keys, mut replicas) in
+                pending.split_off(pending.len().saturating_sub(SEGMENTS_PER_QUERY))
+            {
                 match replicas.next() {
                     Some(node) => by_node.entry(node).or_default().push((keys, replicas)),
                     None => responses.push((keys, None)),
@@ -283,16 +285,25 @@ impl Catalog {
     }
 
     /// Returns the contents of all buckets from counts that may be a few seconds old.
-#[doc(hidden)]
-pub async fn cluster_counts(&self) -> BucketCounts { self.count_buckets(&self.registry.buckets(), COUNT_AGE_MAX).await }
+    #[doc(hidden)]
+    pub async fn cluster_counts(&self) -> BucketCounts {
+        self.count_buckets(&self.registry.buckets(), COUNT_AGE_MAX).await
+    }
 
-async fn count_buckets(&self, buckets: &[Arc<BucketRecord>], age_max: Duration) -> BucketCounts {
-let responses = self.query_usage(buckets, age_max).await;
+    async fn count_buckets(
+        &self,
+        buckets: &[Arc<BucketRecord>],
+        age_max: Duration,
+    ) -> BucketCounts {
+        let responses = self.query_usage(buckets, age_max).await;
         let counts = || responses.iter().filter_map(|(_, counted)| *counted);
         BucketCounts {
             usage: counts().map(ShardUsage::usage).sum(),
             values: counts().map(|counted| counted.values).sum(),
-            class_bytes: std::array::from_fn(|class| counts().map(|it| it.class_bytes[class]).fold(0, u64::saturating_add)), is_complete: counts().count() == responses.len(),
+            class_bytes: std::array::from_fn(|class| {
+                counts().map(|it| it.class_bytes[class]).fold(0, u64::saturating_add)
+            }),
+            is_complete: counts().count() == responses.len(),
         }
     }
 

@@ -10,12 +10,10 @@ use parking_lot::Mutex;
 use quorate_base::ring::{LayoutVersion, ShardSegment};
 use quorate_base::types::{BucketId, Code};
 use quorate_registry::bucket_of;
-use quorate_registry::settings::{StorageAmount};
+use quorate_registry::settings::StorageAmount;
 
-use super::encoding_policy::{Mismatch};
-use super::rows::{BodyLocation};
-
-
+use super::encoding_policy::Mismatch;
+use super::rows::BodyLocation;
 
 /// The counts of one shard's objects that do not match their storage class, grouped by their most
 /// urgent mismatch.
@@ -64,7 +62,7 @@ pub(super) struct ShardStatus {
 #[derive(Default)]
 pub(super) struct ReencodeBacklog {
     /// The codes written to each index shard since the job last collected them.
-pub(super) written: Mutex<BTreeMap<Bytes, BTreeSet<Code>>>,
+    pub(super) written: Mutex<BTreeMap<Bytes, BTreeSet<Code>>>,
     /// The segments that this node is responsible for.
     pub(super) shards: Mutex<BTreeMap<ShardSegment, ShardStatus>>,
     /// The amount re-encoded since the node started.
@@ -72,22 +70,18 @@ pub(super) written: Mutex<BTreeMap<Bytes, BTreeSet<Code>>>,
 }
 
 impl ReencodeBacklog {
-
-
-
-
-/// Records a body that was written to `shard`, so that a shrinking plan cannot miss its codes.
-pub(super) fn record_body(&self, shard: &Bytes, body: &BodyLocation) {
-let extents = match body {
-BodyLocation::Inline { .. } | BodyLocation::Attached(_) => return,
-BodyLocation::Packed(packed) => std::slice::from_ref(&packed.pack),
-BodyLocation::Extents(extents) | BodyLocation::Manifest(extents) => &extents[..],
-};
-for code in extents.iter().filter_map(|extent| extent.code) {
-// Copy the routing key, because it may be a slice of a large message.
-self.written.lock().entry(Bytes::copy_from_slice(shard)).or_default().insert(code);
-}
-}
+    /// Records a body that was written to `shard`, so that a shrinking plan cannot miss its codes.
+    pub(super) fn record_body(&self, shard: &Bytes, body: &BodyLocation) {
+        let extents = match body {
+            BodyLocation::Inline { .. } | BodyLocation::Attached(_) => return,
+            BodyLocation::Packed(packed) => std::slice::from_ref(&packed.pack),
+            BodyLocation::Extents(extents) | BodyLocation::Manifest(extents) => &extents[..],
+        };
+        for code in extents.iter().filter_map(|extent| extent.code) {
+            // Copy the routing key, because it may be a slice of a large message.
+            self.written.lock().entry(Bytes::copy_from_slice(shard)).or_default().insert(code);
+        }
+    }
 
     /// Returns the total over the shards of `bucket`, or over all shards if `bucket` is `None`.
     pub(super) fn census(&self, bucket: Option<BucketId>) -> MismatchCounts {

@@ -63,7 +63,11 @@ impl Catalog {
             classes,
             limits,
         } = parts;
-        write_hook.jobs.open(&**coordinator.replica().rows().meta(), coordinator.context(), limits.attached_max);
+        write_hook.jobs.open(
+            &**coordinator.replica().rows().meta(),
+            coordinator.context(),
+            limits.attached_max,
+        );
         Self {
             coordinator,
             registry,
@@ -74,7 +78,8 @@ impl Catalog {
             key_locks: Arc::default(),
             classes: Arc::new(classes),
             backlog: Arc::clone(&write_hook.backlog),
-            packing: Arc::default(), jobs: Arc::clone(&write_hook.jobs),
+            packing: Arc::default(),
+            jobs: Arc::clone(&write_hook.jobs),
             usage_cache: Arc::default(),
             assignment: Arc::default(),
             quotas: Arc::default(),
@@ -142,16 +147,16 @@ impl Catalog {
             }
             CatalogRequest::CountSegments { segments, age_max_millis } => {
                 let age_max = Duration::from_millis(age_max_millis);
-                let counted =
-                    self.usage_cache.count_local(self, segments, age_max).await;
+                let counted = self.usage_cache.count_local(self, segments, age_max).await;
                 Ok(CatalogReply::CountedSegments { counted })
             }
             CatalogRequest::Reencoding { bucket } => {
                 Ok(CatalogReply::Reencoding { left: self.backlog.census(Some(bucket)).pending() })
             }
-            CatalogRequest::Packing { bucket } => {
-                self.local_packing_status(bucket).await.map(|status| CatalogReply::Packing { status })
-            }
+            CatalogRequest::Packing { bucket } => self
+                .local_packing_status(bucket)
+                .await
+                .map(|status| CatalogReply::Packing { status }),
             CatalogRequest::References { queries } => {
                 let extents = self.garbage_collector().local_references(queries).await;
                 Ok(CatalogReply::References { extents })

@@ -28,11 +28,11 @@ use quorate_base::types::UploadId;
 use quorate_cluster::tables::{Coordinator, ReplicaSet, ReplicationError, TableId};
 use quorate_registry::settings::{OpenUploads, StorageAmount, Usage};
 
-use super::service::Catalog;
-use super::jobs::RowKind;
 use super::error::CatalogError;
+use super::jobs::RowKind;
 use super::row_keys::parse_upload_or_part_key;
 use super::rows::{UploadKind, UploadRow, UploadState};
+use super::service::Catalog;
 
 /// The limit on the time spent counting. A count that took time `t` is reused for at least
 /// `t * COUNT_TIME_DIVISOR`.
@@ -47,7 +47,6 @@ const CACHE_LIFETIME: Duration = Duration::from_secs(3600);
 /// How long a request waits for counts before it returns the previous ones. It is shorter than the
 /// timeout of the request.
 const COUNT_WAIT_MAX: Duration = Duration::from_secs(8);
-
 
 /// The keys of an index shard that are counted together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -139,9 +138,9 @@ pub(super) struct ShardUsage {
     /// The part of `amount` that belongs to the key-value API. Older nodes do not count it.
     #[serde(default)]
     pub(super) values: StorageAmount,
-/// The size of the object versions of each storage class. Older nodes do not count it.
-#[serde(default)]
-pub(super) class_bytes: [u64; 8],
+    /// The size of the object versions of each storage class. Older nodes do not count it.
+    #[serde(default)]
+    pub(super) class_bytes: [u64; 8],
     /// The age of the count when the request arrived, or zero if the count started later. The
     /// gateway adds its writes of that period to the count, so a greater age counts them twice.
     pub(super) age_millis: u64,
@@ -155,7 +154,8 @@ impl ShardUsage {
 
 /// A cached count of one segment.
 #[derive(Clone, Copy)]
-struct CachedCount { usage: ShardUsage,
+struct CachedCount {
+    usage: ShardUsage,
     started_at: Monotonic,
     duration: Duration,
 }
@@ -170,11 +170,16 @@ struct CountSlot {
 
 /// The cached counts by segment.
 #[derive(Default)]
-pub(super) struct UsageCache { slots: Mutex<BTreeMap<CountedKeys, Arc<CountSlot>>>, pruned_at: Mutex<Option<Monotonic>> }
+pub(super) struct UsageCache {
+    slots: Mutex<BTreeMap<CountedKeys, Arc<CountSlot>>>,
+    pruned_at: Mutex<Option<Monotonic>>,
+}
 
 impl UsageCache {
     fn of(&self, keys: &CountedKeys, now: Monotonic) -> Arc<CountSlot> {
-        let (mut all, mut pruned_at) = (self.slots.lock(), self.pruned_at.lock()); if pruned_at.is_none_or(|at| now.since(at) >= CACHE_LIFETIME) { *pruned_at = Some(now);
+        let (mut all, mut pruned_at) = (self.slots.lock(), self.pruned_at.lock());
+        if pruned_at.is_none_or(|at| now.since(at) >= CACHE_LIFETIME) {
+            *pruned_at = Some(now);
             let is_recent = |count: CachedCount| now.since(count.started_at) < CACHE_LIFETIME;
             all.retain(|_, slot| {
                 Arc::strong_count(slot) > 1 || slot.last.lock().is_some_and(is_recent)
@@ -183,10 +188,6 @@ impl UsageCache {
         Arc::clone(all.entry(keys.clone()).or_default())
     }
 }
-
-
-
-
 
 /// Counts the open uploads of one segment. It relies on upload rows sorting before all part
 /// rows.
@@ -225,10 +226,12 @@ impl UsageCache {
     /// that a later request finds the result.
     pub(super) async fn count_local(
         &self,
-        catalog: &Catalog, segments: Vec<CountedKeys>,
+        catalog: &Catalog,
+        segments: Vec<CountedKeys>,
         age_max: Duration,
     ) -> Vec<CountResult> {
-        let coordinator = &catalog.coordinator; let clock = &*coordinator.context().clock;
+        let coordinator = &catalog.coordinator;
+        let clock = &*coordinator.context().clock;
         let received_at = clock.monotonic();
         let with_slot = |keys| (self.of(&keys, received_at), keys);
         let slots: Vec<(Arc<CountSlot>, CountedKeys)> =
@@ -237,10 +240,10 @@ impl UsageCache {
         let (task_slots, task_catalog) = (slots.clone(), catalog.clone());
         let count = async move {
             // An `age_max` of zero means that a write is about to be rejected.
-let divisor = if age_max.is_zero() { COUNT_TIME_DIVISOR_AT_QUOTA } else { COUNT_TIME_DIVISOR };
+            let divisor =
+                if age_max.is_zero() { COUNT_TIME_DIVISOR_AT_QUOTA } else { COUNT_TIME_DIVISOR };
             for (slot, keys) in task_slots {
-                if let Err(error) = slot.refresh(&task_catalog, &keys, (age_max, divisor)).await
-                {
+                if let Err(error) = slot.refresh(&task_catalog, &keys, (age_max, divisor)).await {
                     log::warn!(%error, "failed to count the objects of an index shard");
                 }
             }
@@ -262,16 +265,16 @@ let divisor = if age_max.is_zero() { COUNT_TIME_DIVISOR_AT_QUOTA } else { COUNT_
     }
 }
 
-
-
 impl CountSlot {
     /// Counts the segment, unless the last count is recent enough.
     async fn refresh(
         &self,
-        catalog: &Catalog, keys: &CountedKeys,
+        catalog: &Catalog,
+        keys: &CountedKeys,
         (age_max, divisor): (Duration, u32),
     ) -> Result<(), CatalogError> {
-        let coordinator = &catalog.coordinator; let clock = &coordinator.context().clock;
+        let coordinator = &catalog.coordinator;
+        let clock = &coordinator.context().clock;
         let _guard = self.counting.lock().await;
         let started_at = clock.monotonic();
         let is_fresh = |count: CachedCount| {
@@ -292,18 +295,25 @@ impl CountSlot {
 }
 
 /// Returns the usage of this node's rows in a segment.
-async fn count_segment(catalog: &Catalog, segment: &ShardSegment) -> Result<ShardUsage, CatalogError> {
-let (mut totals, mut usage) = (catalog.totals_of(segment).await?, ShardUsage::default());
-if totals.of(|form| form.kind == RowKind::OpenUpload).objects > 0 {
-let uploads = catalog.coordinator.replica().fold_segment(TableId::Uploads, segment, UploadCounter::visit);
-usage.open_uploads = uploads.await.map_err(ReplicationError::from)?.total;
-// An upload that completes meanwhile must be counted twice instead of being missed.
-totals = catalog.totals_of(segment).await?;
-}
-usage.values = totals.of(|form| form.kind == RowKind::Value);
-usage.amount = usage.values + totals.of(|form| form.kind.is_version());
-for (class, bytes) in usage.class_bytes.iter_mut().enumerate() {
-*bytes = totals.of(|form| form.kind.is_version() && form.class as usize == class).bytes;
-}
-Ok(usage)
+async fn count_segment(
+    catalog: &Catalog,
+    segment: &ShardSegment,
+) -> Result<ShardUsage, CatalogError> {
+    let (mut totals, mut usage) = (catalog.totals_of(segment).await?, ShardUsage::default());
+    if totals.of(|form| form.kind == RowKind::OpenUpload).objects > 0 {
+        let uploads = catalog.coordinator.replica().fold_segment(
+            TableId::Uploads,
+            segment,
+            UploadCounter::visit,
+        );
+        usage.open_uploads = uploads.await.map_err(ReplicationError::from)?.total;
+        // An upload that completes meanwhile must be counted twice instead of being missed.
+        totals = catalog.totals_of(segment).await?;
+    }
+    usage.values = totals.of(|form| form.kind == RowKind::Value);
+    usage.amount = usage.values + totals.of(|form| form.kind.is_version());
+    for (class, bytes) in usage.class_bytes.iter_mut().enumerate() {
+        *bytes = totals.of(|form| form.kind.is_version() && form.class as usize == class).bytes;
+    }
+    Ok(usage)
 }

@@ -12,11 +12,11 @@ use quorate_registry::RegistryCache;
 use quorate_store::{Batch, Rows};
 
 use super::gc::queue_garbage;
+use super::jobs::JobIndex;
 use super::key_generation::KeyFences;
 use super::lost_writes::LostWrites;
 use super::outbox_state::OutboxState;
 use super::pack::NOTES_PREFIX;
-use super::jobs::JobIndex;
 use super::reencode_backlog::ReencodeBacklog;
 use super::rotation::check_key_fences;
 use super::rows::{ObjectRow, UploadKind, UploadRow};
@@ -49,17 +49,22 @@ impl CatalogWriteHook {
     }
 
     /// Returns a hook for the table of extents that runs `inner` and maintains the job index.
-#[doc(hidden)]
-#[must_use]
-pub fn around_extents(self: &Arc<Self>, inner: Arc<dyn WriteHook>) -> Arc<dyn WriteHook> {
-Arc::new(ExtentHook { catalog: Arc::clone(self), inner })
-}
+    #[doc(hidden)]
+    #[must_use]
+    pub fn around_extents(self: &Arc<Self>, inner: Arc<dyn WriteHook>) -> Arc<dyn WriteHook> {
+        Arc::new(ExtentHook { catalog: Arc::clone(self), inner })
+    }
 
-fn index_for_jobs(&self, change: &Change<'_>, batch: &mut Batch) {
-self.jobs.index_change(&self.context, change.row, [change.before, Some(change.after)], batch);
-}
+    fn index_for_jobs(&self, change: &Change<'_>, batch: &mut Batch) {
+        self.jobs.index_change(
+            &self.context,
+            change.row,
+            [change.before, Some(change.after)],
+            batch,
+        );
+    }
 
-/// Returns this hook for each table to which it applies.
+    /// Returns this hook for each table to which it applies.
     #[must_use]
     pub fn by_table(self: &Arc<Self>) -> BTreeMap<TableId, Arc<dyn WriteHook>> {
         let hook = || Arc::clone(self) as Arc<dyn WriteHook>;
@@ -80,7 +85,8 @@ impl WriteHook for CatalogWriteHook {
         self.outbox.index_change(change, batch);
         if matches!(change.row.table, TableId::Kv | TableId::Registers) {
             super::values::index_expiry(change, batch);
-            self.index_for_jobs(change, batch); return Ok(DataPresence::All);
+            self.index_for_jobs(change, batch);
+            return Ok(DataPresence::All);
         }
         queue_garbage(change, self.context.date(), batch)?;
         if change.row.table == TableId::Objects {
@@ -94,27 +100,36 @@ impl WriteHook for CatalogWriteHook {
         {
             self.backlog.record_body(&change.row.routing, &body);
         }
-        self.index_for_jobs(change, batch); Ok(DataPresence::All)
+        self.index_for_jobs(change, batch);
+        Ok(DataPresence::All)
     }
 
     fn discard(&self, row: &RowKey, record: &[u8], batch: &mut Batch) {
-        self.outbox.unindex(row, record, batch); self.jobs.index_change(&self.context, row, [Some(record), None], batch);
+        self.outbox.unindex(row, record, batch);
+        self.jobs.index_change(&self.context, row, [Some(record), None], batch);
     }
 }
 
 /// The write hook of the table of extents.
-struct ExtentHook { catalog: Arc<CatalogWriteHook>, inner: Arc<dyn WriteHook> }
+struct ExtentHook {
+    catalog: Arc<CatalogWriteHook>,
+    inner: Arc<dyn WriteHook>,
+}
 
 impl WriteHook for ExtentHook {
-fn accompany(&self, change: &Change<'_>, batch: &mut Batch) -> Result<DataPresence, ReplicationError> {
-self.catalog.index_for_jobs(change, batch);
-self.inner.accompany(change, batch)
-}
+    fn accompany(
+        &self,
+        change: &Change<'_>,
+        batch: &mut Batch,
+    ) -> Result<DataPresence, ReplicationError> {
+        self.catalog.index_for_jobs(change, batch);
+        self.inner.accompany(change, batch)
+    }
 
-fn discard(&self, row: &RowKey, record: &[u8], batch: &mut Batch) {
-self.catalog.discard(row, record, batch);
-self.inner.discard(row, record, batch);
-}
+    fn discard(&self, row: &RowKey, record: &[u8], batch: &mut Batch) {
+        self.catalog.discard(row, record, batch);
+        self.inner.discard(row, record, batch);
+    }
 }
 
 #[cfg(test)]

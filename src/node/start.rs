@@ -23,7 +23,7 @@ use quorate_cluster::membership::{
 use quorate_cluster::tables::{
     Coordinator, CoordinatorParts, Guard, HYBRID_TIME_KEY, HintLedger, HintLimits, Hints,
     LocalStatus, NodeContext, PeerView, Repair, RepairSettings, Replica, ReplicaParts,
-    ReplicationError, ReplicationFactorRange, TableId, Timeouts, WriteHook,
+    ReplicationError, ReplicationFactorRange, TableId, Timeouts,
 };
 use quorate_network::http::Tls;
 use quorate_network::net::{LargeCallServer, Transport};
@@ -484,7 +484,7 @@ impl LocalStorage {
         let extents = ExtentWriteHook::open(segments.clone(), rows.clone())?;
         let hint_ledger = HintLedger::new(Arc::clone(context), settings.hints);
         let mut write_hooks = object_hook.by_table();
-        write_hooks.insert(TableId::Extents, Arc::clone(&extents) as Arc<dyn WriteHook>);
+        write_hooks.insert(TableId::Extents, object_hook.around_extents(Arc::clone(&extents) as _));
         let replica = Replica::new(ReplicaParts {
             rows,
             tables: Catalog::tables().with::<LayoutRow>(),

@@ -27,6 +27,7 @@ impl Node {
         self.workers.start(self.catalog.workers(self.settings.collection));
         self.workers.start([
             self.catalog.garbage_collector().reference_checker(),
+            self.catalog.indexer(),
             self.object_monitor.worker(),
         ]);
         self.workers.start([self.catalog.reencoder(&self.repair), self.hints.worker()]);

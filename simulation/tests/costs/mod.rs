@@ -3,6 +3,7 @@
 
 mod anti_entropy;
 mod fetches;
+mod jobs;
 mod reads;
 mod segments;
 mod whole_cluster;

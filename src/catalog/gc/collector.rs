@@ -188,7 +188,10 @@ impl GarbageCollector {
         let settings = state.settings;
         let is_low_on_space = self.was_low_on_space(&mut state.low_space_at).await;
         let grace = if is_low_on_space { settings.read_grace_min } else { settings.read_grace };
-        if state.delays.is_some_and(|delays| delays.grace != grace) { self.catalog.jobs.garbage.invalidate(); } state.delays = Some(GcDelays {
+        if state.delays.is_some_and(|delays| delays.grace != grace) {
+            self.catalog.jobs.garbage.invalidate();
+        }
+        state.delays = Some(GcDelays {
             grace,
             full_grace: settings.read_grace,
             completing: settings.read_grace_min.min(grace),
@@ -226,13 +229,15 @@ impl GarbageCollector {
     async fn collect_once(&self, delays: GcDelays) -> Result<Duration, CatalogError> {
         let clock = &self.catalog.coordinator.context().clock;
         let agenda = &self.catalog.jobs.garbage;
-if agenda.collect_changes() { self.catalog.await_announced().await; }
-let now = || self.catalog.coordinator.context().time_of_day().0;
-let (mut from, mut scan_time) = (Vec::new(), Duration::ZERO);
-while let Some(page) = agenda.next_due(from, now()) {
-let started_at = clock.monotonic();
-let (rows, next) = self.read_queue_page(page.clone()).await?;
-agenda.record_page(&page.start, next.as_deref(), delays.summarize(&rows));
+        if agenda.collect_changes() {
+            self.catalog.await_announced().await;
+        }
+        let now = || self.catalog.coordinator.context().time_of_day().0;
+        let (mut from, mut scan_time) = (Vec::new(), Duration::ZERO);
+        while let Some(page) = agenda.next_due(from, now()) {
+            let started_at = clock.monotonic();
+            let (rows, next) = self.read_queue_page(page.clone()).await?;
+            agenda.record_page(&page.start, next.as_deref(), delays.summarize(&rows));
             let due = self.due(rows, delays)?;
             scan_time += clock.monotonic().since(started_at);
             let mut due = due.into_iter();
@@ -260,12 +265,7 @@ agenda.record_page(&page.start, next.as_deref(), delays.summarize(&rows));
             log::debug!(%error, "garbage collection of a key failed and will be retried");
         }
         let pause = self.catalog.pause_for_clients().min(pause_max);
-        self.catalog
-            .coordinator
-            .context()
-            .clock
-            .sleep(pause)
-            .await;
+        self.catalog.coordinator.context().clock.sleep(pause).await;
     }
 
     /// Reads one page of the queue. A page ends at a key boundary unless it has reached 64 times
@@ -278,7 +278,7 @@ agenda.record_page(&page.start, next.as_deref(), delays.summarize(&rows));
         let page = rows.scan_with(move |meta| {
             let mut rows: Vec<(GcEntryKey, Bytes)> = Vec::new();
             let mut next = None;
-            
+
             meta.scan(Family::Unrefs, &range, &mut |key, value| {
                 let Some(name) = GcEntryKey::parse(key) else {
                     log::error!("skipped a garbage collection entry with an invalid key");
@@ -287,7 +287,8 @@ agenda.record_page(&page.start, next.as_deref(), delays.summarize(&rows));
                 let is_next_key = rows.last().is_none_or(|(last, _)| last.object != name.object);
                 if rows.len() >= PAGE_ROWS && (is_next_key || rows.len() >= 64 * PAGE_ROWS) {
                     // The boundary is retained, so it must precede all later entries of the key.
-let id_bytes = if is_next_key { name.id.len() } else { 0 }; next = Some(key[..key.len() - id_bytes].to_vec());
+                    let id_bytes = if is_next_key { name.id.len() } else { 0 };
+                    next = Some(key[..key.len() - id_bytes].to_vec());
                     return Visit::Stop;
                 }
                 rows.push((name, Bytes::copy_from_slice(value)));
@@ -317,7 +318,7 @@ let id_bytes = if is_next_key { name.id.len() } else { 0 }; next = Some(key[..ke
             manifests.record(&name, &row);
             let wait = delays.of(&row);
             let age = Duration::from_millis(now.saturating_sub(row.since.millis()));
-            
+
             if age < wait {
                 continue;
             }

@@ -26,23 +26,22 @@ pub(super) struct GcDelays {
 }
 
 impl GcDelays {
-/// Returns the delay of an entry on the first replica.
-pub(super) const fn of(&self, entry: &GcEntry) -> Duration {
-match entry.kind {
-GcEntryKind::Upload => self.upload_retention,
-GcEntryKind::Completing => self.completing,
-GcEntryKind::Parts | GcEntryKind::Extent { .. } | GcEntryKind::Version => self.grace,
-}
-}
+    /// Returns the delay of an entry on the first replica.
+    pub(super) const fn of(&self, entry: &GcEntry) -> Duration {
+        match entry.kind {
+            GcEntryKind::Upload => self.upload_retention,
+            GcEntryKind::Completing => self.completing,
+            GcEntryKind::Parts | GcEntryKind::Extent { .. } | GcEntryKind::Version => self.grace,
+        }
+    }
 
-/// Returns the summary of a page of the queue, or `None` if the page is empty.
-pub(super) fn summarize(&self, rows: &[(GcEntryKey, Bytes)]) -> Option<PageSummary> {
-let due = rows.iter().map(|(_, value)| {
-let Ok(entry) = decode_format::<GcEntry>(value) else { return NEVER };
-let delay = u64::try_from(self.of(&entry).as_millis()).unwrap_or(NEVER);
-entry.since.millis().saturating_add(delay)
-});
-Some(PageSummary { due: due.min()?, amount: rows.len() as u64 })
+    /// Returns the summary of a page of the queue, or `None` if the page is empty.
+    pub(super) fn summarize(&self, rows: &[(GcEntryKey, Bytes)]) -> Option<PageSummary> {
+        let due = rows.iter().map(|(_, value)| {
+            let Ok(entry) = decode_format::<GcEntry>(value) else { return NEVER };
+            let delay = u64::try_from(self.of(&entry).as_millis()).unwrap_or(NEVER);
+            entry.since.millis().saturating_add(delay)
+        });
+        Some(PageSummary { due: due.min()?, amount: rows.len() as u64 })
+    }
 }
-}
-

@@ -46,7 +46,9 @@ use quorate_base::ring::{Partition, ShardSegment};
 use quorate_base::types::{BucketId, Key};
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::lifecycle::{LifecycleSubject, VersionPosition, is_expired, is_upload_expired};
+use quorate_registry::settings::lifecycle::{
+    LifecycleSubject, VersionPosition, is_expired, is_upload_expired,
+};
 use quorate_registry::settings::{ChangeSource, Purpose, SiteAccess};
 
 use super::handle::GarbageCollector;
@@ -60,7 +62,6 @@ pub(super) static LIFECYCLE_ACTIONS: LazyLock<prometheus::IntCounterVec> = LazyL
         &["what"],
     )
 });
-
 
 /// The number of versions or uploads listed per page.
 const PAGE_ENTRIES: usize = 1_000;
@@ -143,92 +144,118 @@ pub(super) fn log_failures(bucket: &BucketRecord, failures: &[CatalogError]) {
 }
 
 /// A listing of the versions of due keys.
-struct Listing { keys: ShardSegment, request: ListVersions, ranker: VersionRanker }
+struct Listing {
+    keys: ShardSegment,
+    request: ListVersions,
+    ranker: VersionRanker,
+}
 
 impl Listing {
-fn new(keys: ShardSegment) -> Self {
-let request = ListVersions { prefix: keys.start.clone(), max: FIRST_PAGE_ENTRIES, ..<_>::default() };
-Self { keys, request, ranker: VersionRanker::default() }
-}
+    fn new(keys: ShardSegment) -> Self {
+        let request =
+            ListVersions { prefix: keys.start.clone(), max: FIRST_PAGE_ENTRIES, ..<_>::default() };
+        Self { keys, request, ranker: VersionRanker::default() }
+    }
 
-/// Adds the versions of `page` to `ranked`, and returns the listing if it has another page.
-fn advance(mut self, page: VersionsPage, ranked: &mut Vec<(ListedVersion, VersionPosition)>) -> Option<Self> {
-for entry in page.entries {
-if let VersionEntry::Version(version) = entry { ranked.extend(self.ranker.push(*version)); }
-}
-if page.next.is_none() { ranked.extend(self.ranker.finish()); }
-(self.request.after_key, self.request.after_version) = page.next?;
-self.request.max = PAGE_ENTRIES;
-Some(self)
-}
+    /// Adds the versions of `page` to `ranked`, and returns the listing if it has another page.
+    fn advance(
+        mut self,
+        page: VersionsPage,
+        ranked: &mut Vec<(ListedVersion, VersionPosition)>,
+    ) -> Option<Self> {
+        for entry in page.entries {
+            if let VersionEntry::Version(version) = entry {
+                ranked.extend(self.ranker.push(*version));
+            }
+        }
+        if page.next.is_none() {
+            ranked.extend(self.ranker.finish());
+        }
+        (self.request.after_key, self.request.after_version) = page.next?;
+        self.request.max = PAGE_ENTRIES;
+        Some(self)
+    }
 }
 
 /// The failures of one pass. Each may have taken a timeout, so the pass avoids repeating them.
 #[derive(Default)]
 pub(super) struct Obstacles {
-/// The buckets whose expirations wait for another site.
-postponed: BTreeSet<BucketId>,
-/// The number of consecutive failed listings in each partition.
-failures: BTreeMap<Partition, usize>,
+    /// The buckets whose expirations wait for another site.
+    postponed: BTreeSet<BucketId>,
+    /// The number of consecutive failed listings in each partition.
+    failures: BTreeMap<Partition, usize>,
 }
 
 impl Obstacles {
-fn blocks(&self, keys: &ShardSegment) -> bool {
-self.failures.get(&keys.partition).is_some_and(|count| *count >= CONCURRENT_KEYS)
-}
+    fn blocks(&self, keys: &ShardSegment) -> bool {
+        self.failures.get(&keys.partition).is_some_and(|count| *count >= CONCURRENT_KEYS)
+    }
 
-fn record<T>(&mut self, keys: &ShardSegment, result: Result<T, CatalogError>) -> Option<T> {
-let earlier = self.failures.remove(&keys.partition).unwrap_or(0);
-if let Err(error) = &result {
-self.failures.insert(keys.partition, earlier + 1);
-if earlier == 0 {
-log::warn!(partition = %keys.partition, %error, "lifecycle listing failed and will be retried");
-}
-}
-result.ok()
-}
+    fn record<T>(&mut self, keys: &ShardSegment, result: Result<T, CatalogError>) -> Option<T> {
+        let earlier = self.failures.remove(&keys.partition).unwrap_or(0);
+        if let Err(error) = &result {
+            self.failures.insert(keys.partition, earlier + 1);
+            if earlier == 0 {
+                log::warn!(partition = %keys.partition, %error, "lifecycle listing failed and will be retried");
+            }
+        }
+        result.ok()
+    }
 }
 
 impl GarbageCollector {
+    /// Applies the rules of a bucket to the keys whose versions or uploads are due.
+    pub(super) async fn apply_rules(
+        &self,
+        bucket: BucketId,
+        [versions, uploads]: [Vec<ShardSegment>; 2],
+        day: Duration,
+        obstacles: &mut Obstacles,
+    ) {
+        let mut listings: Vec<Listing> = versions.into_iter().map(Listing::new).collect();
+        while !listings.is_empty() {
+            // The other sites receive the expirations from the home.
+            let Some(bucket) = self.bucket_with_rules(bucket).filter(|it| it.settings.is_home())
+            else {
+                break;
+            };
+            let now = self.catalog.coordinator.context().time_of_day();
+            let ranked = self.list_due(&bucket, &mut listings, obstacles).await;
+            Box::pin(self.apply_to_versions(&bucket, ranked, (now, day), obstacles)).await;
+            self.catalog.yield_to_clients().await;
+        }
+        for keys in uploads {
+            if !obstacles.blocks(&keys) {
+                let aborted = self.abort_incomplete_uploads(bucket, &keys, day).await;
+                obstacles.record(&keys, aborted);
+            }
+        }
+    }
 
-
-
-
-/// Applies the rules of a bucket to the keys whose versions or uploads are due.
-pub(super) async fn apply_rules(&self, bucket: BucketId, [versions, uploads]: [Vec<ShardSegment>; 2], day: Duration, obstacles: &mut Obstacles) {
-let mut listings: Vec<Listing> = versions.into_iter().map(Listing::new).collect();
-while !listings.is_empty() {
-// The other sites receive the expirations from the home.
-let Some(bucket) = self.bucket_with_rules(bucket).filter(|it| it.settings.is_home()) else { break };
-let now = self.catalog.coordinator.context().time_of_day();
-let ranked = self.list_due(&bucket, &mut listings, obstacles).await;
-Box::pin(self.apply_to_versions(&bucket, ranked, (now, day), obstacles)).await;
-self.catalog.yield_to_clients().await;
-}
-for keys in uploads {
-if !obstacles.blocks(&keys) {
-let aborted = self.abort_incomplete_uploads(bucket, &keys, day).await;
-obstacles.record(&keys, aborted);
-}
-}
-}
-
-/// Returns about one page of versions, and leaves the unfinished listings in `listings`.
-async fn list_due(&self, bucket: &BucketRecord, listings: &mut Vec<Listing>, obstacles: &mut Obstacles) -> Vec<(ListedVersion, VersionPosition)> {
-let (mut ranked, mut unfinished) = (Vec::new(), Vec::new());
-while !listings.is_empty() && ranked.len() < PAGE_ENTRIES {
-let mut group = listings.split_off(listings.len().saturating_sub(CONCURRENT_KEYS));
-group.retain(|listing| !obstacles.blocks(&listing.keys));
-let reads: Vec<_> = group.iter().map(|it| self.catalog.list_versions_in(bucket, Some(&it.keys), &it.request)).collect();
-let pages = join_all(reads).await;
-for (listing, page) in group.into_iter().zip(pages) {
-let page = obstacles.record(&listing.keys, page);
-unfinished.extend(page.and_then(|page| listing.advance(page, &mut ranked)));
-}
-}
-listings.extend(unfinished);
-ranked
-}
+    /// Returns about one page of versions, and leaves the unfinished listings in `listings`.
+    async fn list_due(
+        &self,
+        bucket: &BucketRecord,
+        listings: &mut Vec<Listing>,
+        obstacles: &mut Obstacles,
+    ) -> Vec<(ListedVersion, VersionPosition)> {
+        let (mut ranked, mut unfinished) = (Vec::new(), Vec::new());
+        while !listings.is_empty() && ranked.len() < PAGE_ENTRIES {
+            let mut group = listings.split_off(listings.len().saturating_sub(CONCURRENT_KEYS));
+            group.retain(|listing| !obstacles.blocks(&listing.keys));
+            let reads: Vec<_> = group
+                .iter()
+                .map(|it| self.catalog.list_versions_in(bucket, Some(&it.keys), &it.request))
+                .collect();
+            let pages = join_all(reads).await;
+            for (listing, page) in group.into_iter().zip(pages) {
+                let page = obstacles.record(&listing.keys, page);
+                unfinished.extend(page.and_then(|page| listing.advance(page, &mut ranked)));
+            }
+        }
+        listings.extend(unfinished);
+        ranked
+    }
 
     /// Returns the current bucket record if the bucket is strong and has an enabled rule.
     fn bucket_with_rules(&self, bucket: BucketId) -> Option<Arc<BucketRecord>> {
@@ -239,25 +266,31 @@ ranked
         (bucket.level == Level::Strong && has_rules && is_writable).then_some(bucket)
     }
 
-async fn apply_to_versions(&self, bucket: &BucketRecord, ranked: Vec<(ListedVersion, VersionPosition)>, (now, day): (UnixMillis, Duration), Obstacles { postponed, .. }: &mut Obstacles) {
-let is_due = |version: &_| is_due_to_expire(bucket, version, (now, day));
-let (due, retained): (Vec<_>, Vec<_>) = ranked.into_iter().partition(is_due);
-if let Some((probe, _)) = due.first().filter(|_| !postponed.contains(&bucket.id)) {
-match Box::pin(self.unconfirmed_site(bucket, probe)).await {
-Ok(None) => {}
-Ok(Some(site)) => {
+    async fn apply_to_versions(
+        &self,
+        bucket: &BucketRecord,
+        ranked: Vec<(ListedVersion, VersionPosition)>,
+        (now, day): (UnixMillis, Duration),
+        Obstacles { postponed, .. }: &mut Obstacles,
+    ) {
+        let is_due = |version: &_| is_due_to_expire(bucket, version, (now, day));
+        let (due, retained): (Vec<_>, Vec<_>) = ranked.into_iter().partition(is_due);
+        if let Some((probe, _)) = due.first().filter(|_| !postponed.contains(&bucket.id)) {
+            match Box::pin(self.unconfirmed_site(bucket, probe)).await {
+                Ok(None) => {}
+                Ok(Some(site)) => {
                     log::warn!(bucket = %bucket.name, site, "postponed expirations because a site is not in sync");
-postponed.insert(bucket.id);
-}
-Err(error) => return log_failures(bucket, &[error]),
-}
-}
-match postponed.contains(&bucket.id) {
-true => LIFECYCLE_ACTIONS.with_label_values(&["postponed"]).inc_by(due.len() as u64),
-false => self.expire_all(bucket, &due).await,
-}
-self.transition_all(bucket, &retained, (now, day)).await;
-}
+                    postponed.insert(bucket.id);
+                }
+                Err(error) => return log_failures(bucket, &[error]),
+            }
+        }
+        match postponed.contains(&bucket.id) {
+            true => LIFECYCLE_ACTIONS.with_label_values(&["postponed"]).inc_by(due.len() as u64),
+            false => self.expire_all(bucket, &due).await,
+        }
+        self.transition_all(bucket, &retained, (now, day)).await;
+    }
 
     /// Deletes the given versions, processing several keys concurrently.
     async fn expire_all(
@@ -349,7 +382,11 @@ self.transition_all(bucket, &retained, (now, day)).await;
         segment: &ShardSegment,
         day: Duration,
     ) -> Result<(), CatalogError> {
-        let mut request = ListUploads { prefix: segment.start.clone(), max: FIRST_PAGE_ENTRIES, ..ListUploads::default() };
+        let mut request = ListUploads {
+            prefix: segment.start.clone(),
+            max: FIRST_PAGE_ENTRIES,
+            ..ListUploads::default()
+        };
         loop {
             let Some(bucket) = self.bucket_with_rules(bucket) else { return Ok(()) };
             let now = self.catalog.coordinator.context().time_of_day();

@@ -9,13 +9,18 @@ use bytes::Bytes;
 use crate::jobs::{NEVER, SHARD_BYTES, earliest};
 use crate::locks::Bypass;
 use crate::row_keys::parse_upload_key;
-use crate::rows::{ObjectRow, UploadKind, UploadRow, UploadState, VersionContents, VersionLocation, VersionRow, VersionState, parse_version_key};
+use crate::rows::{
+    ObjectRow, UploadKind, UploadRow, UploadState, VersionContents, VersionLocation, VersionRow,
+    VersionState, parse_version_key,
+};
 use quorate_base::codec::decode_format;
 use quorate_base::env::UnixMillis;
 use quorate_base::ring::ShardSegment;
 use quorate_cluster::tables::{KeyIntervals, LocalRow, TableId};
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::lifecycle::{LifecycleSubject, VersionPosition, class_due, is_expired, upload_expiry};
+use quorate_registry::settings::lifecycle::{
+    LifecycleSubject, VersionPosition, class_due, is_expired, upload_expiry,
+};
 use quorate_store::{MetaStore, Visit};
 
 /// The times of the next actions, in milliseconds since the Unix epoch.
@@ -51,15 +56,22 @@ struct Evaluation<'a> {
 
 /// Returns the due times of `keys`. Keys with an unreadable row are due at once, so that the other
 /// replicas decide.
-pub(super) fn due_times(meta: &dyn MetaStore, bucket: &BucketRecord, keys: &ShardSegment, day: Duration) -> DueTimes {
-    let mut evaluation = Evaluation { bucket, day, histories: BTreeMap::new(), due: DueTimes::NONE };
+pub(super) fn due_times(
+    meta: &dyn MetaStore,
+    bucket: &BucketRecord,
+    keys: &ShardSegment,
+    day: Duration,
+) -> DueTimes {
+    let mut evaluation =
+        Evaluation { bucket, day, histories: BTreeMap::new(), due: DueTimes::NONE };
     evaluation.run(meta, keys).map_or(DueTimes { versions: 0, uploads: 0 }, |()| evaluation.due)
 }
 
 impl Evaluation<'_> {
     fn run(&mut self, meta: &dyn MetaStore, keys: &ShardSegment) -> Option<()> {
         self.scan(meta, keys, TableId::Objects, Self::add_object)?;
-        let has_rows = |it: &History| it.state.has_others || it.state.location == VersionLocation::OwnRow;
+        let has_rows =
+            |it: &History| it.state.has_others || it.state.location == VersionLocation::OwnRow;
         if self.histories.values().any(has_rows) {
             self.scan(meta, keys, TableId::Versions, Self::add_version)?;
         }
@@ -74,13 +86,20 @@ impl Evaluation<'_> {
         Some(())
     }
 
-    fn scan(&mut self, meta: &dyn MetaStore, keys: &ShardSegment, table: TableId, add: fn(&mut Self, &[u8], &[u8]) -> Option<()>) -> Option<()> {
+    fn scan(
+        &mut self,
+        meta: &dyn MetaStore,
+        keys: &ShardSegment,
+        table: TableId,
+        add: fn(&mut Self, &[u8], &[u8]) -> Option<()>,
+    ) -> Option<()> {
         // The second range of the uploads table holds the parts.
         let range = KeyIntervals::of_segment(keys, table).stored_ranges(b"").into_iter().next()?;
         let mut is_intact = true;
         let scanned = meta.scan(table.family(), &range, &mut |key, value| {
             let sort = key.get(size_of::<u32>() + SHARD_BYTES..).unwrap_or_default();
-            is_intact &= LocalRow::live_record_in(value).is_none_or(|it| add(self, sort, it).is_some());
+            is_intact &=
+                LocalRow::live_record_in(value).is_none_or(|it| add(self, sort, it).is_some());
             Visit::Next
         });
         scanned.ok().filter(|()| is_intact)
@@ -91,19 +110,26 @@ impl Evaluation<'_> {
         if let Some(state) = VersionState::of(&row) {
             let current = VersionContents::of(&row, &state, Bytes::new());
             let since = UnixMillis(current.written.millis());
-            self.histories.insert(Bytes::copy_from_slice(key), History { state, current, since, noncurrent: 0 });
+            self.histories.insert(
+                Bytes::copy_from_slice(key),
+                History { state, current, since, noncurrent: 0 },
+            );
         }
         Some(())
     }
 
     fn add_version(&mut self, sort: &[u8], record: &[u8]) -> Option<()> {
-        let Some(version) = decode_format::<VersionRow>(record).ok()?.stored else { return Some(()) };
+        let Some(version) = decode_format::<VersionRow>(record).ok()?.stored else {
+            return Some(());
+        };
         let (key, name) = parse_version_key(sort)?;
-        let history = self.histories.get_mut(&key).filter(|it| it.state.is_valid_row(name, &version));
+        let history =
+            self.histories.get_mut(&key).filter(|it| it.state.is_valid_row(name, &version));
         let Some(history) = history else { return Some(()) };
         let written = UnixMillis(version.written.millis());
         if name < history.state.name {
-            let rank = VersionPosition::Noncurrent { since: history.since, newer: history.noncurrent };
+            let rank =
+                VersionPosition::Noncurrent { since: history.since, newer: history.noncurrent };
             (history.since, history.noncurrent) = (written, history.noncurrent.saturating_add(1));
             self.schedule(&key, &version, rank)?;
         } else if name == history.state.name && history.state.location == VersionLocation::OwnRow {
@@ -113,15 +139,26 @@ impl Evaluation<'_> {
     }
 
     fn add_upload(&mut self, sort: &[u8], record: &[u8]) -> Option<()> {
-        if let UploadKind::Upload { initiated, state: UploadState::Open | UploadState::Completing { .. }, .. } = decode_format::<UploadRow>(record).ok()?.kind {
+        if let UploadKind::Upload {
+            initiated,
+            state: UploadState::Open | UploadState::Completing { .. },
+            ..
+        } = decode_format::<UploadRow>(record).ok()?.kind
+        {
             let (key, _) = parse_upload_key(sort)?;
-            let end = upload_expiry(&self.bucket.settings.lifecycle, (key.as_str(), initiated), self.day);
+            let end =
+                upload_expiry(&self.bucket.settings.lifecycle, (key.as_str(), initiated), self.day);
             self.due.uploads = self.due.uploads.min(end.map_or(NEVER, |(end, _)| end.0));
         }
         Some(())
     }
 
-    fn schedule(&mut self, key: &[u8], version: &VersionContents, rank: VersionPosition) -> Option<()> {
+    fn schedule(
+        &mut self,
+        key: &[u8],
+        version: &VersionContents,
+        rank: VersionPosition,
+    ) -> Option<()> {
         let (settings, object, day) = (&self.bucket.settings, version.object.as_ref(), self.day);
         let subject = LifecycleSubject {
             key: std::str::from_utf8(key).ok()?,
@@ -134,9 +171,11 @@ impl Evaluation<'_> {
             let due = earliest(|now| {
                 let now = UnixMillis(now);
                 let is_locked = rank != VersionPosition::Current
-                    && object.is_some_and(|it| it.lock.check_deletion(Bypass::Nothing, now).is_err());
+                    && object
+                        .is_some_and(|it| it.lock.check_deletion(Bypass::Nothing, now).is_err());
                 (!is_locked && is_expired(rule, &subject, now, day))
-                    || class_due((rule, settings.small_objects), (&subject, class), now, day).is_some()
+                    || class_due((rule, settings.small_objects), (&subject, class), now, day)
+                        .is_some()
             });
             self.due.versions = self.due.versions.min(due);
         }

@@ -17,7 +17,9 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 
 use crate::error::CatalogError;
-use crate::jobs::{CHANGED_KEYS, IndexCursor, NEVER, Pace, RULES, RowCursor, SHARD_BYTES, WatchedRules, key_stem};
+use crate::jobs::{
+    CHANGED_KEYS, IndexCursor, NEVER, Pace, RULES, RowCursor, SHARD_BYTES, WatchedRules, key_stem,
+};
 use quorate_base::codec::{encode_message, murmur128};
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, log};
 use quorate_base::ring::{Layout, ShardSegment};
@@ -104,7 +106,9 @@ impl LifecycleWorker {
 
     async fn run_pass(&mut self) -> Result<(), CatalogError> {
         let mut buckets = self.gc.catalog.registry.buckets();
-        buckets.retain(|it| it.level == Level::Strong && it.settings.lifecycle.iter().any(|rule| rule.enabled));
+        buckets.retain(|it| {
+            it.level == Level::Strong && it.settings.lifecycle.iter().any(|rule| rule.enabled)
+        });
         self.buckets = Arc::new(buckets.into_iter().map(|bucket| (bucket.id, bucket)).collect());
         self.watch_rules().await?;
         let (deadline, mut result) = (self.gc.catalog.monotonic() + SCHEDULING_TIME_MAX, Ok(()));
@@ -130,9 +134,13 @@ impl LifecycleWorker {
             let inputs = encode_message(&(rules, small, self.day, jobs.pass_id()))?;
             let fingerprint = Bytes::copy_from_slice(&murmur128(&inputs).to_be_bytes());
             if watched.remove(&bucket.id).is_none_or(|it| it.fingerprint != fingerprint) {
-                let prefix = Bytes::copy_from_slice(key_stem(TableId::Objects, common_prefix(rules).as_bytes()));
+                let prefix = Bytes::copy_from_slice(key_stem(
+                    TableId::Objects,
+                    common_prefix(rules).as_bytes(),
+                ));
                 let unscheduled = Some(RowCursor::default());
-                self.store_rules(bucket.id, WatchedRules { fingerprint, prefix, unscheduled }).await?;
+                self.store_rules(bucket.id, WatchedRules { fingerprint, prefix, unscheduled })
+                    .await?;
             }
         }
         for bucket in watched.into_keys() {
@@ -168,7 +176,12 @@ impl LifecycleWorker {
         catalog.commit_for_jobs(batch).await
     }
 
-    async fn schedule_existing(&self, bucket: BucketId, mut rules: WatchedRules, deadline: Monotonic) -> Result<(), CatalogError> {
+    async fn schedule_existing(
+        &self,
+        bucket: BucketId,
+        mut rules: WatchedRules,
+        deadline: Monotonic,
+    ) -> Result<(), CatalogError> {
         let catalog = &self.gc.catalog;
         // A write that the hook did not record must be visible to the scan.
         catalog.await_announced().await;
@@ -205,7 +218,11 @@ impl LifecycleWorker {
     }
 
     /// Stores the due times of `names` together with `batch`, and returns those times.
-    async fn schedule(&self, names: BTreeSet<Bytes>, mut batch: Batch) -> Result<Vec<(ShardSegment, DueTimes)>, CatalogError> {
+    async fn schedule(
+        &self,
+        names: BTreeSet<Bytes>,
+        mut batch: Batch,
+    ) -> Result<Vec<(ShardSegment, DueTimes)>, CatalogError> {
         let (catalog, buckets, day) = (&self.gc.catalog, Arc::clone(&self.buckets), self.day);
         let layout = catalog.coordinator.layout()?;
         let evaluated = catalog.coordinator.replica().rows().scan_with(move |meta| {
@@ -229,9 +246,14 @@ impl LifecycleWorker {
         let (catalog, mut obstacles) = (&self.gc.catalog, Obstacles::default());
         let now = catalog.coordinator.context().time_of_day().0;
         let end = [DUE, &now.saturating_add(1).to_be_bytes()].concat();
-        let mut cursor = IndexCursor::new(KeyRange { start: DUE.to_vec(), end: Some(end) }, Pace::FULL);
+        let mut cursor =
+            IndexCursor::new(KeyRange { start: DUE.to_vec(), end: Some(end) }, Pace::FULL);
         while let Some(page) = cursor.next_page(catalog).await? {
-            let names: BTreeSet<Bytes> = page.iter().filter_map(|(key, _)| key.get(DUE.len() + TIME_BYTES..)).map(Bytes::copy_from_slice).collect();
+            let names: BTreeSet<Bytes> = page
+                .iter()
+                .filter_map(|(key, _)| key.get(DUE.len() + TIME_BYTES..))
+                .map(Bytes::copy_from_slice)
+                .collect();
             let scheduled = self.schedule(names, Batch::new()).await?;
             let assignment = catalog.assignment()?;
             let mut by_bucket: BTreeMap<BucketId, [Vec<ShardSegment>; 2]> = BTreeMap::new();

@@ -29,12 +29,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::join_all;
 
-use crate::jobs::{CHECKED_EXTENTS, IndexCursor, Pace, SHARD_BYTES, UNCHECKED_EXTENTS};
 use crate::error::CatalogError;
+use crate::jobs::{CHECKED_EXTENTS, IndexCursor, Pace, SHARD_BYTES, UNCHECKED_EXTENTS};
 use crate::messages::{CatalogReply, CatalogRequest, ReferenceQuery};
 use crate::objects::load_manifest;
 use crate::pack::{PackNote, PackRef};
@@ -63,12 +63,9 @@ static ORPHANS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLoc
     )
 });
 
-
-
 /// The bounds of the base interval between passes.
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
-
 
 /// The pause after each key that required remote reads.
 const KEY_PAUSE: Duration = Duration::from_millis(5);
@@ -77,10 +74,10 @@ const KEY_PAUSE: Duration = Duration::from_millis(5);
 type Watermarks = BTreeMap<Partition, HybridTime>;
 
 struct OrphanScanner {
-gc: GarbageCollector,
-interval: Duration,
-/// The buckets that may have checked extents on this node, or `None` before the first pass.
-buckets: Option<BTreeSet<BucketId>>,
+    gc: GarbageCollector,
+    interval: Duration,
+    /// The buckets that may have checked extents on this node, or `None` before the first pass.
+    buckets: Option<BTreeSet<BucketId>>,
 }
 
 /// An extent that is due for a reference check.
@@ -94,140 +91,192 @@ pub(super) struct OrphanCandidate {
 impl GarbageCollector {
     /// Returns the worker that scans for orphans. The interval is `grace`, clamped to between 5
     /// seconds and 10 minutes.
-pub(crate) fn orphan_worker(&self, grace: Duration) -> Worker {
-let interval = grace.clamp(INTERVAL_MIN, INTERVAL_MAX);
-let step: Step<OrphanScanner> = |scanner| { async move {
-let result = scanner.gc.scan_for_orphans(&mut scanner.buckets).await;
-if let Err(error) = &result {
+    pub(crate) fn orphan_worker(&self, grace: Duration) -> Worker {
+        let interval = grace.clamp(INTERVAL_MIN, INTERVAL_MAX);
+        let step: Step<OrphanScanner> = |scanner| {
+            async move {
+                let result = scanner.gc.scan_for_orphans(&mut scanner.buckets).await;
+                if let Err(error) = &result {
                     log::debug!(%error, "orphan scan failed");
-}
-Some(NextStep::after(scanner.interval).with_error_of(&result))
-}.boxed() };
-let scanner = OrphanScanner { gc: self.clone(), interval, buckets: None };
-Worker::new("orphans", NextStep::after(interval), scanner, step).counting("extents", || ORPHANS.get())
-}
+                }
+                Some(NextStep::after(scanner.interval).with_error_of(&result))
+            }
+            .boxed()
+        };
+        let scanner = OrphanScanner { gc: self.clone(), interval, buckets: None };
+        Worker::new("orphans", NextStep::after(interval), scanner, step)
+            .counting("extents", || ORPHANS.get())
+    }
 
-/// Checks the new extents that a watermark has passed, and all extents of deleted buckets.
-async fn scan_for_orphans(&self, buckets: &mut Option<BTreeSet<BucketId>>) -> Result<(), CatalogError> {
-let (catalog, mut watermarks) = (&self.catalog, Watermarks::new());
-if buckets.is_none() {
-let groups = catalog.index_groups(CHECKED_EXTENTS, size_of::<BucketId>()).await?;
-*buckets = Some(groups.iter().filter_map(|(bucket, _)| bucket_of(bucket)).collect());
-}
-let buckets = buckets.get_or_insert_default();
-let deleted: Vec<BucketId> = buckets.iter().copied().filter(|it| catalog.registry.is_deleted(*it)).collect();
-for bucket in deleted {
-let range = KeyRange::prefix([CHECKED_EXTENTS, bucket.as_bytes()].concat());
-if self.check_extents(range.start.len(), range, &mut watermarks).await? == 0 { buckets.remove(&bucket); }
-}
-for (shard, value) in catalog.index_groups(UNCHECKED_EXTENTS, SHARD_BYTES).await? {
-let Some((n, routing)) = value.split_first() else { continue };
-buckets.extend(bucket_of(&shard));
-let passed = self.highest_watermark(routing, usize::from(*n).max(1), &mut watermarks).await?;
-let start = [UNCHECKED_EXTENTS, &shard].concat();
-let end = [&start[..], &passed.0.saturating_add(1).to_be_bytes()].concat();
-self.check_extents(end.len(), KeyRange { start, end: Some(end) }, &mut watermarks).await?;
-}
-self.delete_purged_orphans(&mut watermarks).await
-}
+    /// Checks the new extents that a watermark has passed, and all extents of deleted buckets.
+    async fn scan_for_orphans(
+        &self,
+        buckets: &mut Option<BTreeSet<BucketId>>,
+    ) -> Result<(), CatalogError> {
+        let (catalog, mut watermarks) = (&self.catalog, Watermarks::new());
+        if buckets.is_none() {
+            let groups = catalog.index_groups(CHECKED_EXTENTS, size_of::<BucketId>()).await?;
+            *buckets = Some(groups.iter().filter_map(|(bucket, _)| bucket_of(bucket)).collect());
+        }
+        let buckets = buckets.get_or_insert_default();
+        let deleted: Vec<BucketId> =
+            buckets.iter().copied().filter(|it| catalog.registry.is_deleted(*it)).collect();
+        for bucket in deleted {
+            let range = KeyRange::prefix([CHECKED_EXTENTS, bucket.as_bytes()].concat());
+            if self.check_extents(range.start.len(), range, &mut watermarks).await? == 0 {
+                buckets.remove(&bucket);
+            }
+        }
+        for (shard, value) in catalog.index_groups(UNCHECKED_EXTENTS, SHARD_BYTES).await? {
+            let Some((n, routing)) = value.split_first() else { continue };
+            buckets.extend(bucket_of(&shard));
+            let passed =
+                self.highest_watermark(routing, usize::from(*n).max(1), &mut watermarks).await?;
+            let start = [UNCHECKED_EXTENTS, &shard].concat();
+            let end = [&start[..], &passed.0.saturating_add(1).to_be_bytes()].concat();
+            self.check_extents(end.len(), KeyRange { start, end: Some(end) }, &mut watermarks)
+                .await?;
+        }
+        self.delete_purged_orphans(&mut watermarks).await
+    }
 
-/// Returns the latest start time that an extent of `shard` can have if it is due for its check.
-async fn highest_watermark(&self, shard: &[u8], n: usize, watermarks: &mut Watermarks) -> Result<HybridTime, CatalogError> {
-if bucket_of(shard).is_some_and(|it| self.catalog.registry.is_deleted(it)) || is_planted(Mutation::OrphansEarly) {
-return Ok(HybridTime(u64::MAX));
-}
-let (layout, mut highest) = (self.catalog.coordinator.layout()?, HybridTime::default());
-for partition in layout.partitions_of_shard(shard) {
-highest = highest.max(self.cached_watermark(&layout, partition, n, watermarks).await?);
-}
-Ok(highest)
-}
+    /// Returns the latest start time that an extent of `shard` can have if it is due for its check.
+    async fn highest_watermark(
+        &self,
+        shard: &[u8],
+        n: usize,
+        watermarks: &mut Watermarks,
+    ) -> Result<HybridTime, CatalogError> {
+        if bucket_of(shard).is_some_and(|it| self.catalog.registry.is_deleted(it))
+            || is_planted(Mutation::OrphansEarly)
+        {
+            return Ok(HybridTime(u64::MAX));
+        }
+        let (layout, mut highest) = (self.catalog.coordinator.layout()?, HybridTime::default());
+        for partition in layout.partitions_of_shard(shard) {
+            highest = highest.max(self.cached_watermark(&layout, partition, n, watermarks).await?);
+        }
+        Ok(highest)
+    }
 
-/// Checks the extents in a range of the job index, whose keys hold the extent's row from
-/// `row_offset` on. Returns the number of entries.
-async fn check_extents(&self, row_offset: usize, range: KeyRange, watermarks: &mut Watermarks) -> Result<usize, CatalogError> {
-let (mut cursor, mut count) = (IndexCursor::new(range, Pace::FULL), 0);
-while let Some(page) = cursor.next_page(&self.catalog).await? {
-count += page.len();
-let (mut suspects, mut unchecked) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
-for (entry, _) in page {
-let row = RowKey::parse(TableId::Extents, &entry.slice(row_offset.min(entry.len())..));
-let Some(row) = row else { continue };
-let Some((object, suspect)) = self.suspect(&row, &entry, watermarks).await? else { continue };
-unchecked.extend(entry.starts_with(UNCHECKED_EXTENTS).then(|| (object.clone(), row)));
-suspects.entry(object).or_default().push(suspect);
-}
-let failed = Box::pin(self.check_suspects(suspects)).await;
-unchecked.retain(|(object, _)| !failed.contains(object));
-let moves: Vec<_> = unchecked.iter().map(|(_, row)| self.mark_checked(row)).collect();
-// An extent that stays listed is checked again, so a full disk does not stop the pass.
-drop(join_all(moves).await);
-}
-Ok(count)
-}
+    /// Checks the extents in a range of the job index, whose keys hold the extent's row from
+    /// `row_offset` on. Returns the number of entries.
+    async fn check_extents(
+        &self,
+        row_offset: usize,
+        range: KeyRange,
+        watermarks: &mut Watermarks,
+    ) -> Result<usize, CatalogError> {
+        let (mut cursor, mut count) = (IndexCursor::new(range, Pace::FULL), 0);
+        while let Some(page) = cursor.next_page(&self.catalog).await? {
+            count += page.len();
+            let (mut suspects, mut unchecked) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+            for (entry, _) in page {
+                let row =
+                    RowKey::parse(TableId::Extents, &entry.slice(row_offset.min(entry.len())..));
+                let Some(row) = row else { continue };
+                let Some((object, suspect)) = self.suspect(&row, &entry, watermarks).await? else {
+                    continue;
+                };
+                unchecked
+                    .extend(entry.starts_with(UNCHECKED_EXTENTS).then(|| (object.clone(), row)));
+                suspects.entry(object).or_default().push(suspect);
+            }
+            let failed = Box::pin(self.check_suspects(suspects)).await;
+            unchecked.retain(|(object, _)| !failed.contains(object));
+            let moves: Vec<_> = unchecked.iter().map(|(_, row)| self.mark_checked(row)).collect();
+            // An extent that stays listed is checked again, so a full disk does not stop the pass.
+            drop(join_all(moves).await);
+        }
+        Ok(count)
+    }
 
-/// Queues the orphans among `suspects`, and returns the objects whose check failed.
-async fn check_suspects(&self, mut suspects: BTreeMap<ObjectName, Vec<OrphanCandidate>>) -> BTreeSet<ObjectName> {
-self.remove_referenced(&mut suspects).await;
-let (clock, mut failed) = (&self.catalog.coordinator.context().clock, BTreeSet::new());
-for (object, suspects) in suspects {
-probe::sometimes("a possible orphan is checked against a quorum");
-if let Err(error) = self.queue_orphans(&object, suspects).await {
+    /// Queues the orphans among `suspects`, and returns the objects whose check failed.
+    async fn check_suspects(
+        &self,
+        mut suspects: BTreeMap<ObjectName, Vec<OrphanCandidate>>,
+    ) -> BTreeSet<ObjectName> {
+        self.remove_referenced(&mut suspects).await;
+        let (clock, mut failed) = (&self.catalog.coordinator.context().clock, BTreeSet::new());
+        for (object, suspects) in suspects {
+            probe::sometimes("a possible orphan is checked against a quorum");
+            if let Err(error) = self.queue_orphans(&object, suspects).await {
                 log::debug!(%error, "reference check of a possible orphan failed and will be retried");
-failed.insert(object);
-}
-clock.sleep(KEY_PAUSE + self.catalog.pause_for_clients()).await;
-}
-failed
-}
+                failed.insert(object);
+            }
+            clock.sleep(KEY_PAUSE + self.catalog.pause_for_clients()).await;
+        }
+        failed
+    }
 
-async fn mark_checked(&self, row: &RowKey) -> Result<(), CatalogError> {
-self.catalog.edit_entries(row, |entries, batch| {
-if let [entry] = entries && let Some(checked) = &entry.successor {
-batch.delete(Family::Local, entry.key.clone());
-batch.put(Family::Local, checked.clone(), Bytes::new());
-}
-}).await
-}
+    async fn mark_checked(&self, row: &RowKey) -> Result<(), CatalogError> {
+        self.catalog
+            .edit_entries(row, |entries, batch| {
+                if let [entry] = entries
+                    && let Some(checked) = &entry.successor
+                {
+                    batch.delete(Family::Local, entry.key.clone());
+                    batch.put(Family::Local, checked.clone(), Bytes::new());
+                }
+            })
+            .await
+    }
 
-/// Returns the extent of an index entry and its object, if the extent is due for its check.
-async fn suspect(&self, key: &RowKey, entry: &Bytes, watermarks: &mut Watermarks) -> Result<Option<(ObjectName, OrphanCandidate)>, CatalogError> {
-let Some(record) = self.catalog.indexed_record(key, entry).await? else { return Ok(None) };
-let row = decode_format::<ExtentRow>(&record)?;
-let extent = extent_of(key).map(|id| row.named(id));
-let (Some(object), Some(extent)) = (row.object, extent) else { return Ok(None) };
-let n = usize::from(row.n).max(1);
-// A deleted bucket accepts no writes, and its rows are not deleted individually.
-if !self.is_in_deleted_bucket(&object) && !self.watermark_has_passed(&object, n, row.begun, watermarks).await? { return Ok(None); }
-let role = if key.routing == object.routing { ExtentRole::Attached } else { ExtentRole::Standalone };
-let candidate = Candidate { extent, role };
-Ok(Some((object, OrphanCandidate { candidate, n, started_at: row.begun })))
-}
+    /// Returns the extent of an index entry and its object, if the extent is due for its check.
+    async fn suspect(
+        &self,
+        key: &RowKey,
+        entry: &Bytes,
+        watermarks: &mut Watermarks,
+    ) -> Result<Option<(ObjectName, OrphanCandidate)>, CatalogError> {
+        let Some(record) = self.catalog.indexed_record(key, entry).await? else { return Ok(None) };
+        let row = decode_format::<ExtentRow>(&record)?;
+        let extent = extent_of(key).map(|id| row.named(id));
+        let (Some(object), Some(extent)) = (row.object, extent) else { return Ok(None) };
+        let n = usize::from(row.n).max(1);
+        // A deleted bucket accepts no writes, and its rows are not deleted individually.
+        if !self.is_in_deleted_bucket(&object)
+            && !self.watermark_has_passed(&object, n, row.begun, watermarks).await?
+        {
+            return Ok(None);
+        }
+        let role = if key.routing == object.routing {
+            ExtentRole::Attached
+        } else {
+            ExtentRole::Standalone
+        };
+        let candidate = Candidate { extent, role };
+        Ok(Some((object, OrphanCandidate { candidate, n, started_at: row.begun })))
+    }
 
+    /// Returns whether the watermark of the object's partition has passed `started_at`.
+    async fn watermark_has_passed(
+        &self,
+        object: &ObjectName,
+        n: usize,
+        started_at: HybridTime,
+        watermarks: &mut Watermarks,
+    ) -> Result<bool, CatalogError> {
+        let layout = self.catalog.coordinator.layout()?;
+        let partition = layout.partition_of_key(&object.routing, &object.sort);
+        let watermark = self.cached_watermark(&layout, partition, n, watermarks).await?;
+        let is_known = watermark > HybridTime::default();
+        Ok((is_known && started_at <= watermark) || is_planted(Mutation::OrphansEarly))
+    }
 
-
-
-
-
-
-
-
-
-
-/// Returns whether the watermark of the object's partition has passed `started_at`.
-async fn watermark_has_passed(&self, object: &ObjectName, n: usize, started_at: HybridTime, watermarks: &mut Watermarks) -> Result<bool, CatalogError> {
-let layout = self.catalog.coordinator.layout()?;
-let partition = layout.partition_of_key(&object.routing, &object.sort);
-let watermark = self.cached_watermark(&layout, partition, n, watermarks).await?;
-let is_known = watermark > HybridTime::default();
-Ok((is_known && started_at <= watermark) || is_planted(Mutation::OrphansEarly))
-}
-
-async fn cached_watermark(&self, layout: &Layout, partition: Partition, n: usize, watermarks: &mut Watermarks) -> Result<HybridTime, CatalogError> {
-if let Some(watermark) = watermarks.get(&partition) { return Ok(*watermark); }
-let watermark = self.purge_watermark_of(layout, partition, n).await?;
-Ok(*watermarks.entry(partition).or_insert(watermark))
-}
+    async fn cached_watermark(
+        &self,
+        layout: &Layout,
+        partition: Partition,
+        n: usize,
+        watermarks: &mut Watermarks,
+    ) -> Result<HybridTime, CatalogError> {
+        if let Some(watermark) = watermarks.get(&partition) {
+            return Ok(*watermark);
+        }
+        let watermark = self.purge_watermark_of(layout, partition, n).await?;
+        Ok(*watermarks.entry(partition).or_insert(watermark))
+    }
 
     /// Returns a purge watermark that covers all keys of a partition in `layout`, even if it has
     /// since been split. Queries the partition's replicas if this node is not one of them.
@@ -426,7 +475,7 @@ Ok(*watermarks.entry(partition).or_insert(watermark))
             let Some(origin) = record.origin else { continue };
             let n = usize::from(record.n).max(1);
             let object = origin.object;
-            
+
             if !self.watermark_has_passed(&object, n, record.begun, watermarks).await? {
                 continue;
             }

@@ -8,9 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 
-use crate::jobs::{Assignment, NEVER, PageSummary, earliest};
 use crate::error::CatalogError;
-use crate::pack::{DEAD_BYTES, NoteState, PACKING_FAILURES, PACKS_FREED, PACKS_REPACKED, PackIndex, PackMember, PackNote, PackNotes, PackRef, ReviewDelays, member_partitions};
+use crate::jobs::{Assignment, NEVER, PageSummary, earliest};
+use crate::pack::{
+    DEAD_BYTES, NoteState, PACKING_FAILURES, PACKS_FREED, PACKS_REPACKED, PackIndex, PackMember,
+    PackNote, PackNotes, PackRef, ReviewDelays, member_partitions,
+};
 use crate::pack_state::PackSettings;
 use crate::row_keys::object_row_of;
 use crate::service::ReplicationParams;
@@ -51,11 +54,11 @@ struct PackCollector {
     collection: GcSettings,
     settings: PackSettings,
     /// The key from which the pass looks for due pages.
-from: Vec<u8>,
-/// The last pack that the pass has reviewed.
-reviewed: Option<ExtentId>,
-/// The assignment, the grace period and the permission to repack that the agenda assumes.
-assumed: Option<(Arc<Assignment>, (Duration, bool))>,
+    from: Vec<u8>,
+    /// The last pack that the pass has reviewed.
+    reviewed: Option<ExtentId>,
+    /// The assignment, the grace period and the permission to repack that the agenda assumes.
+    assumed: Option<(Arc<Assignment>, (Duration, bool))>,
     low_space_at: Option<Monotonic>,
 }
 
@@ -71,7 +74,9 @@ impl GarbageCollector {
             repair: Arc::clone(repair),
             collection,
             settings,
-            from: Vec::new(), reviewed: None, assumed: None,
+            from: Vec::new(),
+            reviewed: None,
+            assumed: None,
             low_space_at: None,
         };
         let step: Step<PackCollector> = |collector| collector.step().map(Some).boxed();
@@ -253,57 +258,72 @@ impl GarbageCollector {
 }
 
 impl PackCollector {
-async fn step(&mut self) -> NextStep {
-let from = std::mem::take(&mut self.from);
-let result = Box::pin(self.process_page(from)).await;
-if let Err(error) = &result {
+    async fn step(&mut self) -> NextStep {
+        let from = std::mem::take(&mut self.from);
+        let result = Box::pin(self.process_page(from)).await;
+        if let Err(error) = &result {
             log::debug!(%error, "the review of a pack failed and will be retried");
-PACKING_FAILURES.inc();
-}
-if !self.from.is_empty() {
-return NextStep::after(PAGE_PAUSE + self.gc.catalog.pause_for_clients()).with_error_of(&result);
-}
-self.reviewed = None;
-DEAD_BYTES.set(self.gc.catalog.jobs.pack_notes.gauge());
-let pause = (self.collection.read_grace / 10).clamp(PASS_PAUSE_MIN, PASS_PAUSE_MAX);
-NextStep::after(pause).with_error_of(&result)
-}
+            PACKING_FAILURES.inc();
+        }
+        if !self.from.is_empty() {
+            return NextStep::after(PAGE_PAUSE + self.gc.catalog.pause_for_clients())
+                .with_error_of(&result);
+        }
+        self.reviewed = None;
+        DEAD_BYTES.set(self.gc.catalog.jobs.pack_notes.gauge());
+        let pause = (self.collection.read_grace / 10).clamp(PASS_PAUSE_MIN, PASS_PAUSE_MAX);
+        NextStep::after(pause).with_error_of(&result)
+    }
 
-/// Returns the current delays, and invalidates the agenda if it assumed others.
-async fn delays(&mut self, assignment: &Arc<Assignment>) -> ReviewDelays {
-let (catalog, settings) = (&self.gc.catalog, self.settings);
-let is_low_on_space = self.gc.was_low_on_space(&mut self.low_space_at).await;
-let GcSettings { read_grace, read_grace_min, .. } = self.collection;
-let grace = if is_low_on_space { read_grace_min } else { read_grace };
-let may_repack = settings.enabled && catalog.packing_obstacle(&self.repair).await.is_none();
-let before = self.assumed.replace((Arc::clone(assignment), (grace, may_repack)));
-if before.is_some_and(|it| !Arc::ptr_eq(&it.0, assignment) || it.1 != (grace, may_repack)) {
-catalog.jobs.pack_notes.invalidate();
-}
-ReviewDelays { grace, settings, may_repack, now: catalog.coordinator.context().time_of_day().0 }
-}
+    /// Returns the current delays, and invalidates the agenda if it assumed others.
+    async fn delays(&mut self, assignment: &Arc<Assignment>) -> ReviewDelays {
+        let (catalog, settings) = (&self.gc.catalog, self.settings);
+        let is_low_on_space = self.gc.was_low_on_space(&mut self.low_space_at).await;
+        let GcSettings { read_grace, read_grace_min, .. } = self.collection;
+        let grace = if is_low_on_space { read_grace_min } else { read_grace };
+        let may_repack = settings.enabled && catalog.packing_obstacle(&self.repair).await.is_none();
+        let before = self.assumed.replace((Arc::clone(assignment), (grace, may_repack)));
+        if before.is_some_and(|it| !Arc::ptr_eq(&it.0, assignment) || it.1 != (grace, may_repack)) {
+            catalog.jobs.pack_notes.invalidate();
+        }
+        ReviewDelays {
+            grace,
+            settings,
+            may_repack,
+            now: catalog.coordinator.context().time_of_day().0,
+        }
+    }
 
-/// Reviews the next due pack in the first due page from `from` on, and advances the pass.
-async fn process_page(&mut self, from: Vec<u8>) -> Result<(), CatalogError> {
-let Ok(assignment) = self.gc.catalog.assignment() else { return Ok(()) };
-let delays = self.delays(&assignment).await;
-let agenda = &self.gc.catalog.jobs.pack_notes;
-if from.is_empty() && agenda.collect_changes() { self.gc.catalog.await_announced().await; }
-let Some(page) = agenda.next_due(from, delays.now) else { return Ok(()) };
-let (packs, next) = self.gc.read_notes(page.clone()).await?;
-let (mut summary, mut first_due) = (PageSummary { due: NEVER, amount: 0 }, None);
-for notes in &packs {
-let PackNote { pack, object, n, dead, .. } = &notes.summary;
-let rank = assignment.rank(object_row_of(object).partition(assignment.layout()), *n);
-let due = earliest(|now| notes.is_due(&ReviewDelays { now, ..delays }, rank));
-summary.due = summary.due.min(due);
-if rank == 0 { summary.amount = summary.amount.saturating_add(*dead); }
-if due <= delays.now && Some(pack.id) > self.reviewed { first_due.get_or_insert(notes); }
-}
-agenda.record_page(&page.start, next.as_deref(), packs.first().map(|_| summary));
-self.from = page.start;
-let Some(notes) = first_due else { self.from.push(0); return Ok(()); };
-self.reviewed = Some(notes.summary.pack.id);
-self.gc.review(notes, &delays).await
-}
+    /// Reviews the next due pack in the first due page from `from` on, and advances the pass.
+    async fn process_page(&mut self, from: Vec<u8>) -> Result<(), CatalogError> {
+        let Ok(assignment) = self.gc.catalog.assignment() else { return Ok(()) };
+        let delays = self.delays(&assignment).await;
+        let agenda = &self.gc.catalog.jobs.pack_notes;
+        if from.is_empty() && agenda.collect_changes() {
+            self.gc.catalog.await_announced().await;
+        }
+        let Some(page) = agenda.next_due(from, delays.now) else { return Ok(()) };
+        let (packs, next) = self.gc.read_notes(page.clone()).await?;
+        let (mut summary, mut first_due) = (PageSummary { due: NEVER, amount: 0 }, None);
+        for notes in &packs {
+            let PackNote { pack, object, n, dead, .. } = &notes.summary;
+            let rank = assignment.rank(object_row_of(object).partition(assignment.layout()), *n);
+            let due = earliest(|now| notes.is_due(&ReviewDelays { now, ..delays }, rank));
+            summary.due = summary.due.min(due);
+            if rank == 0 {
+                summary.amount = summary.amount.saturating_add(*dead);
+            }
+            if due <= delays.now && Some(pack.id) > self.reviewed {
+                first_due.get_or_insert(notes);
+            }
+        }
+        agenda.record_page(&page.start, next.as_deref(), packs.first().map(|_| summary));
+        self.from = page.start;
+        let Some(notes) = first_due else {
+            self.from.push(0);
+            return Ok(());
+        };
+        self.reviewed = Some(notes.summary.pack.id);
+        self.gc.review(notes, &delays).await
+    }
 }

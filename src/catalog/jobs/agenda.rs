@@ -86,13 +86,20 @@ impl Agenda {
 
     /// Records the summary of the page at `start`, or `None` if the page is empty. If the read
     /// stopped at `unread`, a new page begins there.
-    pub(crate) fn record_page(&self, start: &[u8], unread: Option<&[u8]>, summary: Option<PageSummary>) {
+    pub(crate) fn record_page(
+        &self,
+        start: &[u8],
+        unread: Option<&[u8]>,
+        summary: Option<PageSummary>,
+    ) {
         let mut pages = self.pages.lock();
         let is_changed = pages.remove(start).is_some_and(|page| page.is_changed);
         if let Some(unread) = unread {
             pages.insert(unread.to_vec(), Page { is_changed, ..Page::default() });
         }
-        if summary.is_none() && let Some((_, previous)) = pages.range_mut(..start.to_vec()).next_back() {
+        if summary.is_none()
+            && let Some((_, previous)) = pages.range_mut(..start.to_vec()).next_back()
+        {
             previous.is_changed |= is_changed;
             return;
         }
@@ -102,7 +109,8 @@ impl Agenda {
 
     /// Returns the sum of the pages' amounts.
     pub(crate) fn gauge(&self) -> i64 {
-        let sum = self.pages.lock().values().map(|it| it.summary.amount).fold(0, u64::saturating_add);
+        let sum =
+            self.pages.lock().values().map(|it| it.summary.amount).fold(0, u64::saturating_add);
         i64::try_from(sum).unwrap_or(i64::MAX)
     }
 }

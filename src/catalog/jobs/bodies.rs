@@ -26,8 +26,14 @@ pub(crate) struct IndexedBody {
 impl Catalog {
     /// Returns a page of the rows of `segment` that have one of `forms`, from the sort key `from` on.
     /// Also returns the sort key of the next page.
-    pub(crate) async fn indexed_bodies(&self, segment: &ShardSegment, forms: &[RowForm], (table, from): (TableId, &[u8])) -> Result<(Vec<IndexedBody>, Option<Bytes>), CatalogError> {
-        let kind: &[u8] = if table == TableId::Uploads { &[crate::row_keys::PART_PREFIX] } else { &[] };
+    pub(crate) async fn indexed_bodies(
+        &self,
+        segment: &ShardSegment,
+        forms: &[RowForm],
+        (table, from): (TableId, &[u8]),
+    ) -> Result<(Vec<IndexedBody>, Option<Bytes>), CatalogError> {
+        let kind: &[u8] =
+            if table == TableId::Uploads { &[crate::row_keys::PART_PREFIX] } else { &[] };
         let first = [kind, &segment.start].concat().max(from.to_vec());
         let mut found = BTreeMap::new();
         for form in forms {

@@ -51,7 +51,10 @@ impl IndexCursor {
     }
 
     /// Pauses for the work on the previous page, and returns the next page. A page is never empty.
-    pub(crate) async fn next_page(&mut self, catalog: &Catalog) -> Result<Option<Vec<IndexEntry>>, CatalogError> {
+    pub(crate) async fn next_page(
+        &mut self,
+        catalog: &Catalog,
+    ) -> Result<Option<Vec<IndexEntry>>, CatalogError> {
         if let Some(started) = self.page_started.take() {
             catalog.rest(self.pace, started).await;
         }
@@ -67,8 +70,15 @@ impl IndexCursor {
 impl Catalog {
     /// Returns a page of the local rows of `tables` whose routing key starts with `routing`, and the
     /// position of the next page.
-    pub(crate) async fn local_rows_at(&self, tables: &[TableId], routing: &[u8], cursor: &RowCursor) -> Result<(Vec<LocalRow>, Option<RowCursor>), CatalogError> {
-        let Some(&table) = tables.get(usize::from(cursor.table)) else { return Ok((Vec::new(), None)) };
+    pub(crate) async fn local_rows_at(
+        &self,
+        tables: &[TableId],
+        routing: &[u8],
+        cursor: &RowCursor,
+    ) -> Result<(Vec<LocalRow>, Option<RowCursor>), CatalogError> {
+        let Some(&table) = tables.get(usize::from(cursor.table)) else {
+            return Ok((Vec::new(), None));
+        };
         let routing = Bytes::copy_from_slice(routing);
         let page = self.coordinator.replica().local_page(table, routing, &cursor.key).await?;
         ROWS_READ.with_label_values(&["scan"]).inc_by(page.rows.len() as u64);
@@ -80,7 +90,11 @@ impl Catalog {
     }
 
     /// Returns the first `max` entries in a range of the job index.
-    pub(crate) async fn index_entries(&self, range: KeyRange, max: usize) -> Result<Vec<IndexEntry>, CatalogError> {
+    pub(crate) async fn index_entries(
+        &self,
+        range: KeyRange,
+        max: usize,
+    ) -> Result<Vec<IndexEntry>, CatalogError> {
         let page = self.coordinator.replica().rows().scan_with(move |meta| {
             let mut page = Vec::new();
             meta.scan(Family::Local, &range, &mut |key, value| {
@@ -95,13 +109,18 @@ impl Catalog {
 
     /// Returns the distinct values of the `length` bytes that follow `prefix` in the job index, each
     /// with the value of its first entry. The other entries are not read.
-    pub(crate) async fn index_groups(&self, prefix: &[u8], length: usize) -> Result<Vec<IndexEntry>, CatalogError> {
+    pub(crate) async fn index_groups(
+        &self,
+        prefix: &[u8],
+        length: usize,
+    ) -> Result<Vec<IndexEntry>, CatalogError> {
         let (range, start) = (KeyRange::prefix(prefix), prefix.len());
         let groups = self.coordinator.replica().rows().scan_with(move |meta| {
             let mut groups = Vec::new();
             meta.scan(Family::Local, &range, &mut |key, value| {
                 let Some(group) = key.get(..start + length) else { return Visit::Next };
-                groups.push((Bytes::copy_from_slice(&group[start..]), Bytes::copy_from_slice(value)));
+                groups
+                    .push((Bytes::copy_from_slice(&group[start..]), Bytes::copy_from_slice(value)));
                 next_prefix(group).map_or(Visit::Stop, Visit::Seek)
             })?;
             ROWS_READ.with_label_values(&["index"]).inc_by(groups.len() as u64);
@@ -112,14 +131,19 @@ impl Catalog {
 
     /// Returns the local record that the entry with the key `entry` names. If the entry does not
     /// belong to that record, the entry is removed and the result is `None`.
-    pub(crate) async fn indexed_record(&self, row: &RowKey, entry: &Bytes) -> Result<Option<Bytes>, CatalogError> {
+    pub(crate) async fn indexed_record(
+        &self,
+        row: &RowKey,
+        entry: &Bytes,
+    ) -> Result<Option<Bytes>, CatalogError> {
         ROWS_READ.with_label_values(&["lookup"]).inc();
         let partition = row.partition(&*self.coordinator.layout()?);
-        let record = match self.coordinator.replica().fetch(row, partition, ReadDetail::Record).await {
-            // The repair of a corrupt row announces its entries again.
-            Err(ReplicationError::Damaged(_)) => return Ok(None),
-            fetched => fetched?.record,
-        };
+        let record =
+            match self.coordinator.replica().fetch(row, partition, ReadDetail::Record).await {
+                // The repair of a corrupt row announces its entries again.
+                Err(ReplicationError::Damaged(_)) => return Ok(None),
+                fetched => fetched?.record,
+            };
         if self.jobs.derive(row, record.as_deref()).entries.iter().any(|it| it.has_key(entry)) {
             return Ok(record);
         }
@@ -127,7 +151,8 @@ impl Catalog {
             if !entries.iter().any(|it| it.has_key(entry)) {
                 batch.delete(Family::Local, entry.clone());
             }
-        }).await?;
+        })
+        .await?;
         Ok(None)
     }
 }

@@ -3,7 +3,9 @@
 
 use bytes::Bytes;
 
-use crate::rows::{BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionRow};
+use crate::rows::{
+    BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionRow,
+};
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{FormatError, decode_format};
 use quorate_base::types::ByteCount;
@@ -57,7 +59,9 @@ pub(crate) struct DerivedEntry {
 }
 
 impl DerivedEntry {
-pub(super) fn has_key(&self, key: &Bytes) -> bool { self.key == *key || self.successor.as_ref() == Some(key) }
+    pub(super) fn has_key(&self, key: &Bytes) -> bool {
+        self.key == *key || self.successor.as_ref() == Some(key)
+    }
 }
 
 /// Everything that the index derives from a record.
@@ -79,7 +83,12 @@ impl Derived {
         derived
     }
 
-    fn add_record(&mut self, row: &RowKey, record: &[u8], small_max: ByteCount) -> Result<(), FormatError> {
+    fn add_record(
+        &mut self,
+        row: &RowKey,
+        record: &[u8],
+        small_max: ByteCount,
+    ) -> Result<(), FormatError> {
         match row.table {
             TableId::Objects => {
                 let stored = decode_format::<ObjectRow>(record)?;
@@ -108,7 +117,13 @@ impl Derived {
         self.entries.push(DerivedEntry { key: body_key(form, row), value, successor: None });
     }
 
-    fn add_object(&mut self, row: &RowKey, object: Option<&StoredObject>, written: HybridTime, small_max: ByteCount) {
+    fn add_object(
+        &mut self,
+        row: &RowKey,
+        object: Option<&StoredObject>,
+        written: HybridTime,
+        small_max: ByteCount,
+    ) {
         let Some(object) = object else { return };
         let forms = RowForm::of_object(object, small_max);
         self.total = forms.first().map(|form| (*form, object.size));
@@ -117,7 +132,9 @@ impl Derived {
         }
         if let BodyLocation::Manifest(manifest) = &object.body {
             self.entries.push(DerivedEntry {
-                key: [UNCHECKED_MANIFESTS, &[row.table.number()], &row.routing, &row.sort].concat().into(),
+                key: [UNCHECKED_MANIFESTS, &[row.table.number()], &row.routing, &row.sort]
+                    .concat()
+                    .into(),
                 value: manifest.iter().flat_map(|extent| *extent.id.as_bytes()).collect(),
                 successor: Some(body_key(RowForm::bare(RowKind::MixedManifest), row)),
             });
@@ -126,11 +143,17 @@ impl Derived {
 
     fn add_upload(&mut self, row: &RowKey, kind: &UploadKind) {
         match kind {
-            UploadKind::Upload { state: UploadState::Open | UploadState::Completing { .. }, .. } => {
+            UploadKind::Upload {
+                state: UploadState::Open | UploadState::Completing { .. },
+                ..
+            } => {
                 self.has_lifecycle = true;
                 self.total = Some((RowForm::bare(RowKind::OpenUpload), 0));
             }
-            UploadKind::Part { body: BodyLocation::Extents(list) | BodyLocation::Manifest(list), .. } => {
+            UploadKind::Part {
+                body: BodyLocation::Extents(list) | BodyLocation::Manifest(list),
+                ..
+            } => {
                 let forms = RowForm::of_extents(RowKind::Part, StorageClass::Standard, list);
                 for form in forms.into_iter().filter(|form| form.extent.code.is_some()) {
                     self.add_body(row, form, HybridTime::default());
@@ -148,7 +171,9 @@ impl Derived {
         self.entries.push(DerivedEntry {
             key: [UNCHECKED_EXTENTS, &shard, &begun, &row.routing, &row.sort].concat().into(),
             value: [&[extent.n][..], &object.routing].concat().into(),
-            successor: Some([CHECKED_EXTENTS, &shard[..16], &row.routing, &row.sort].concat().into()),
+            successor: Some(
+                [CHECKED_EXTENTS, &shard[..16], &row.routing, &row.sort].concat().into(),
+            ),
         });
     }
 

@@ -31,7 +31,8 @@ pub(crate) fn is_efficient(code: Code, length: u64) -> bool {
 
 fn is_padded(extent: &ExtentRef) -> bool {
     extent.code.is_some_and(|code| {
-        extent.length < OWN_EXTENT_STRIPES * stripe_bytes(code) && !is_efficient(code, extent.length)
+        extent.length < OWN_EXTENT_STRIPES * stripe_bytes(code)
+            && !is_efficient(code, extent.length)
     })
 }
 
@@ -59,8 +60,17 @@ pub(crate) enum RowKind {
 
 impl RowKind {
     const ALL: [Self; 11] = [
-        Self::Inline, Self::Attached, Self::Small, Self::Padded, Self::Extents, Self::Packed,
-        Self::MixedManifest, Self::Part, Self::OpenUpload, Self::Value, Self::Corrupt,
+        Self::Inline,
+        Self::Attached,
+        Self::Small,
+        Self::Padded,
+        Self::Extents,
+        Self::Packed,
+        Self::MixedManifest,
+        Self::Part,
+        Self::OpenUpload,
+        Self::Value,
+        Self::Corrupt,
     ];
 
     /// Returns whether a total of this kind counts object versions.
@@ -86,7 +96,11 @@ impl RowForm {
     }
 
     /// Returns the form of each of `extents`, regardless of its length.
-    pub(super) fn of_extents(kind: RowKind, class: StorageClass, extents: &[ExtentRef]) -> Vec<Self> {
+    pub(super) fn of_extents(
+        kind: RowKind,
+        class: StorageClass,
+        extents: &[ExtentRef],
+    ) -> Vec<Self> {
         let form = |extent| Self { kind, class, extent: ExtentForm::in_body(extent, usize::MAX) };
         let mut forms: Vec<Self> = extents.iter().map(form).collect();
         forms.dedup();

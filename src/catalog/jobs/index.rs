@@ -20,7 +20,9 @@ use quorate_store::{Batch, Family, KeyRange, MetaStore, Operation, StoreError, V
 
 use super::agenda::Agenda;
 use super::cursor::RowCursor;
-use super::entries::{BODIES, CHANGED_KEYS, Derived, DerivedEntry, SHARD_BYTES, UNCHECKED_MANIFESTS, key_stem};
+use super::entries::{
+    BODIES, CHANGED_KEYS, Derived, DerivedEntry, SHARD_BYTES, UNCHECKED_MANIFESTS, key_stem,
+};
 use super::form::RowForm;
 use super::indexer::IndexState;
 use super::totals::Cells;
@@ -107,7 +109,13 @@ impl JobIndex {
     }
 
     /// Adds the index writes for a changed or removed row to `batch`, and announces the batch.
-    pub(crate) fn index_change(&self, context: &NodeContext, row: &RowKey, [before, after]: [Option<&[u8]>; 2], batch: &mut Batch) {
+    pub(crate) fn index_change(
+        &self,
+        context: &NodeContext,
+        row: &RowKey,
+        [before, after]: [Option<&[u8]>; 2],
+        batch: &mut Batch,
+    ) {
         if before != after {
             let (before, after) = (self.derive(row, before), self.derive(row, after));
             before.replace_entries(&after, batch);
@@ -132,7 +140,11 @@ impl JobIndex {
     /// Signals the changes in `batch`, which must be durable or be queued under a row lock.
     fn announce(&self, batch: &Batch) {
         for operation in batch.operations() {
-            let (Operation::Put { family, key, .. } | Operation::Delete { family, key }) = operation else { continue };
+            let (Operation::Put { family, key, .. } | Operation::Delete { family, key }) =
+                operation
+            else {
+                continue;
+            };
             match family {
                 Family::Unrefs => {
                     self.garbage.record_change(key);
@@ -170,7 +182,11 @@ impl Catalog {
     }
 
     /// Commits the batch that `edit` builds under the row lock from the row's current entries.
-    pub(crate) async fn edit_entries(&self, row: &RowKey, edit: impl FnOnce(&[DerivedEntry], &mut Batch) + Send) -> Result<(), CatalogError> {
+    pub(crate) async fn edit_entries(
+        &self,
+        row: &RowKey,
+        edit: impl FnOnce(&[DerivedEntry], &mut Batch) + Send,
+    ) -> Result<(), CatalogError> {
         let partition = row.partition(&*self.coordinator.layout()?);
         let derive = |record: Option<&[u8]>| {
             let mut batch = Batch::new();

@@ -37,7 +37,8 @@ static INDEXED: LazyLock<IntCounter> = LazyLock::new(|| {
 /// The key of the [`IndexState`] in [`Family::Local`].
 const STATE: &[u8] = b"jobs/state";
 /// The tables whose rows have entries. A stored cursor indexes this list.
-const TABLES: [TableId; 4] = [TableId::Uploads, TableId::Objects, TableId::Versions, TableId::Extents];
+const TABLES: [TableId; 4] =
+    [TableId::Uploads, TableId::Objects, TableId::Versions, TableId::Extents];
 /// The time between two verifications, in milliseconds.
 const VERIFICATION_MILLIS: u64 = 30 * 24 * 3_600_000;
 /// The pause while the indexer has no work.
@@ -84,7 +85,9 @@ impl IndexState {
     /// Returns the stored state instead of this one if the previous run maintained the index.
     pub(super) fn or_stored(self, meta: &dyn MetaStore) -> Result<Self, StoreError> {
         if let Some(stored) = meta.get(Family::Local, STATE)? {
-            let is_current = |it: &Self| it.boot.saturating_add(1) == self.boot && it.small_max == self.small_max;
+            let is_current = |it: &Self| {
+                it.boot.saturating_add(1) == self.boot && it.small_max == self.small_max
+            };
             let stored = decode_message::<Self>(&stored).ok().filter(is_current);
             return Ok(Self { boot: self.boot, ..stored.unwrap_or(self) });
         }
@@ -151,7 +154,9 @@ impl Indexer {
         let pace = if state.is_complete { Pace::TENTH } else { Pace::HALF };
         let now = self.catalog.coordinator.context().time_of_day().0;
         state.position = match state.position.take() {
-            None if now.abs_diff(state.pass_started) < VERIFICATION_MILLIS => return Ok(IDLE_PAUSE),
+            None if now.abs_diff(state.pass_started) < VERIFICATION_MILLIS => {
+                return Ok(IDLE_PAUSE);
+            }
             None => {
                 state.pass_started = now;
                 Some(Position::Entries(RowCursor::default()))
@@ -215,17 +220,27 @@ impl Indexer {
                 Some(checked) if row.table == TableId::Extents => (checked, Bytes::new()),
                 _ => (entry.key, entry.value),
             };
-            is_indexed &= rows.fetch(Family::Local, &key).await.map_err(ReplicationError::from)? == Some(value);
+            is_indexed &= rows.fetch(Family::Local, &key).await.map_err(ReplicationError::from)?
+                == Some(value);
         }
         if is_indexed {
             return Ok(());
         }
-        self.catalog.edit_entries(row, |entries, batch| {
-            entries.iter().for_each(|it| batch.put(Family::Local, it.key.clone(), it.value.clone()));
-        }).await
+        self.catalog
+            .edit_entries(row, |entries, batch| {
+                entries
+                    .iter()
+                    .for_each(|it| batch.put(Family::Local, it.key.clone(), it.value.clone()));
+            })
+            .await
     }
 
-    async fn count_buckets(&self, layout: &Layout, after: Option<BucketId>, pace: Pace) -> Result<Option<Position>, CatalogError> {
+    async fn count_buckets(
+        &self,
+        layout: &Layout,
+        after: Option<BucketId>,
+        pace: Pace,
+    ) -> Result<Option<Position>, CatalogError> {
         let (catalog, mut buckets) = (&self.catalog, self.catalog.registry.buckets());
         buckets.retain(|bucket| Some(bucket.id) > after);
         buckets.sort_by_key(|bucket| bucket.id);

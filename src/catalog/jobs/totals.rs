@@ -88,7 +88,8 @@ impl Cells {
     pub(super) fn within(&self, segment: &ShardSegment) -> Vec<ShardSegment> {
         let (cuts, mut cells, mut rest) = (self.cuts.read(), Vec::new(), segment.clone());
         let after = (Bound::Excluded(&segment.start[..]), Bound::Unbounded);
-        let later = cuts.get(&segment.routing).into_iter().flat_map(|it| it.range::<[u8], _>(after));
+        let later =
+            cuts.get(&segment.routing).into_iter().flat_map(|it| it.range::<[u8], _>(after));
         for cut in later.take_while(|cut| segment.contains(cut)) {
             cells.push(ShardSegment { end: Some(cut.clone()), ..rest.clone() });
             rest.start = cut.clone();
@@ -98,7 +99,13 @@ impl Cells {
     }
 
     /// Adds the change of a row's form and size to `batch`.
-    pub(super) fn replace_total(&self, row: &RowKey, before: Option<(RowForm, u64)>, after: Option<(RowForm, u64)>, batch: &mut Batch) {
+    pub(super) fn replace_total(
+        &self,
+        row: &RowKey,
+        before: Option<(RowForm, u64)>,
+        after: Option<(RowForm, u64)>,
+        batch: &mut Batch,
+    ) {
         if before == after {
             return;
         }
@@ -107,7 +114,11 @@ impl Cells {
         let start = cuts.get(&row.routing).and_then(|it| it.range::<[u8], _>(up_to).next_back());
         let start = start.map_or(&[][..], |start| &start[..]);
         let mut add = |form: RowForm, amount: u128| {
-            batch.add(Family::Leaves, [TOTALS, &row.routing, start, &[0], &form.to_bytes()].concat(), amount);
+            batch.add(
+                Family::Leaves,
+                [TOTALS, &row.routing, start, &[0], &form.to_bytes()].concat(),
+                amount,
+            );
         };
         let mut added = after.map_or(0, |(_, size)| sum_of_row(size));
         match before {

@@ -64,29 +64,51 @@ pub(crate) struct FormWatch<P> {
 impl<P: PartialEq> FormWatch<P> {
     pub(crate) fn new(follower: Follower, needs: fn(&P, RowForm) -> bool) -> Self {
         let (examples, policies, followed, changes) = <_>::default();
-        Self { follower, needs, assignment: None, bucket_changes: None, examples, policies, stored: None, followed, changes }
+        Self {
+            follower,
+            needs,
+            assignment: None,
+            bucket_changes: None,
+            examples,
+            policies,
+            stored: None,
+            followed,
+            changes,
+        }
     }
 
     /// Applies the current assignment and policies. Call this before each refresh.
-    pub(crate) fn configure(&mut self, catalog: &Catalog, assignment: &Arc<Assignment>, policy_of: impl Fn(&BucketRecord) -> P) {
+    pub(crate) fn configure(
+        &mut self,
+        catalog: &Catalog,
+        assignment: &Arc<Assignment>,
+        policy_of: impl Fn(&BucketRecord) -> P,
+    ) {
         let bucket_changes = catalog.registry.bucket_changes();
         if self.bucket_changes.replace(bucket_changes) != Some(bucket_changes) {
             self.examples.clear();
-            self.examples.extend(catalog.registry.buckets().into_iter().map(|it| (kind_of(&it), it)));
+            self.examples
+                .extend(catalog.registry.buckets().into_iter().map(|it| (kind_of(&it), it)));
             self.changes.is_reassigned = true;
         }
         let mut policies = BTreeMap::new();
         policies.extend(self.examples.iter().map(|(kind, it)| (*kind, Arc::new(policy_of(it)))));
         let previous = self.assignment.replace(Arc::clone(assignment));
-        self.changes.is_reassigned |= policies != self.policies || !previous.is_some_and(|it| Arc::ptr_eq(&it, assignment));
+        self.changes.is_reassigned |=
+            policies != self.policies || !previous.is_some_and(|it| Arc::ptr_eq(&it, assignment));
         self.policies = policies;
     }
 
     /// Makes the next refresh report a new assignment, because the job has dropped its state.
-pub(crate) fn forget_assignment(&mut self) { self.assignment = None; }
+    pub(crate) fn forget_assignment(&mut self) {
+        self.assignment = None;
+    }
 
-/// Returns the changes since the last successful call. They are visible in the index.
-    pub(crate) async fn refresh(&mut self, catalog: &Catalog) -> Result<WatchChanges, CatalogError> {
+    /// Returns the changes since the last successful call. They are visible in the index.
+    pub(crate) async fn refresh(
+        &mut self,
+        catalog: &Catalog,
+    ) -> Result<WatchChanges, CatalogError> {
         if self.stored.is_none() {
             let forms = catalog.index_groups(BODIES, RowForm::BYTES).await?;
             self.stored = Some(forms.iter().filter_map(|(form, _)| RowForm::parse(form)).collect());
@@ -110,7 +132,8 @@ pub(crate) fn forget_assignment(&mut self) { self.assignment = None; }
         let is_needed = |form: &RowForm| self.policies.values().any(|it| (self.needs)(it, *form));
         self.followed.retain(|form, _| is_needed(form));
         let stored = self.stored.get_or_insert_default();
-        let changed = std::mem::take(&mut catalog.jobs.changed_bodies.lock()[self.follower as usize]);
+        let changed =
+            std::mem::take(&mut catalog.jobs.changed_bodies.lock()[self.follower as usize]);
         for (form, shard) in changed {
             stored.insert(form);
             if let Some(shards) = self.followed.get_mut(&form) {
@@ -119,7 +142,11 @@ pub(crate) fn forget_assignment(&mut self) { self.assignment = None; }
                 self.changes.shards.insert(shard);
             }
         }
-        stored.iter().copied().filter(|it| !self.followed.contains_key(it) && is_needed(it)).collect()
+        stored
+            .iter()
+            .copied()
+            .filter(|it| !self.followed.contains_key(it) && is_needed(it))
+            .collect()
     }
 
     /// Returns the shards that the job must reconsider after `changes`.

@@ -4,23 +4,23 @@
 //! backlogs through gossip. Every node adds up those backlogs to enforce the limits, so a backlog
 //! can exceed its limit by the writes of a few seconds.
 
-use std::sync::atomic::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::jobs::Assignment;
 use crate::error::CatalogError;
+use crate::jobs::Assignment;
 use crate::messages::{CatalogReply, CatalogRequest};
 use crate::outbox_index::{IndexEntry, LaneId, read_page, whole_index};
 use crate::outbox_state::{SubscriptionBacklog, TargetBacklog};
 use crate::service::Catalog;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::{NextStep, Step, UnixMillis, Worker};
-use quorate_base::ring::{Partition};
+use quorate_base::ring::Partition;
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::{Gossip, Liveness, facts};
 use quorate_cluster::tables::{Level, ReplicaSet, ReplicationError, RowKey};
@@ -66,7 +66,8 @@ fn may_process(bucket: &BucketRecord, id: SubscriptionId) -> bool {
 
 /// The assignment of a bucket's rows to the nodes that deliver their changes.
 pub(super) struct Responsibility {
-    pub(super) bucket: Arc<BucketRecord>, node: NodeId,
+    pub(super) bucket: Arc<BucketRecord>,
+    node: NodeId,
     assignment: Arc<Assignment>,
     by_partition: BTreeMap<Partition, Option<NodeId>>,
 }
@@ -74,7 +75,13 @@ pub(super) struct Responsibility {
 impl Responsibility {
     fn for_bucket(catalog: &Catalog, lane: LaneId) -> Option<Self> {
         let bucket = catalog.registry.bucket_by_id(lane.bucket)?;
-        let assignment = catalog.assignment().ok()?; Some(Self { bucket, assignment, node: catalog.coordinator.context().node, by_partition: BTreeMap::new() })
+        let assignment = catalog.assignment().ok()?;
+        Some(Self {
+            bucket,
+            assignment,
+            node: catalog.coordinator.context().node,
+            by_partition: BTreeMap::new(),
+        })
     }
 
     /// Returns the assignment for a lane, or `None` if the lane must not process its rows now.
@@ -87,7 +94,8 @@ impl Responsibility {
         let partition = row.partition(self.assignment.layout());
         *self.by_partition.entry(partition).or_insert_with(|| {
             let replicas = ReplicaSet::of(self.assignment.layout(), partition);
-            let replicas = replicas.owners(usize::from(self.bucket.n)); replicas.iter().copied().find(|node| !self.assignment.down().contains(node))
+            let replicas = replicas.owners(usize::from(self.bucket.n));
+            replicas.iter().copied().find(|node| !self.assignment.down().contains(node))
         })
     }
 
@@ -103,15 +111,16 @@ struct LaneCount {
     pending: u64,
     oldest: Option<UnixMillis>,
     has_overdue: bool,
-/// Whether a change is so recent that a later census may treat it differently.
-has_recent: bool,
+    /// Whether a change is so recent that a later census may treat it differently.
+    has_recent: bool,
     /// Overdue rows, by the other node that is responsible for them.
     to_report: BTreeMap<NodeId, Vec<RowKey>>,
 }
 
 impl LaneCount {
     fn add(&mut self, entry: IndexEntry, now: UnixMillis) {
-        self.has_recent |= now.0.abs_diff(entry.oldest.0) < REPORT_MILLIS; if self.responsibility.is_mine(&entry.row) {
+        self.has_recent |= now.0.abs_diff(entry.oldest.0) < REPORT_MILLIS;
+        if self.responsibility.is_mine(&entry.row) {
             self.pending += u64::from(entry.count);
             self.oldest.get_or_insert(entry.oldest);
             self.has_overdue |= is_overdue(entry.oldest, now);
@@ -136,10 +145,10 @@ pub(super) struct Census {
     /// The label values of the gauges, and the gossip value, as last published.
     labels: BTreeSet<(String, Purpose)>,
     published: String,
-/// The assignment and the counter of bucket changes at the last census.
-inputs: Option<(Arc<Assignment>, u64)>,
-/// The last counts, if they stay valid until the index or `inputs` change.
-settled: Option<BTreeMap<LaneId, LaneCount>>,
+    /// The assignment and the counter of bucket changes at the last census.
+    inputs: Option<(Arc<Assignment>, u64)>,
+    /// The last counts, if they stay valid until the index or `inputs` change.
+    settled: Option<BTreeMap<LaneId, LaneCount>>,
 }
 
 impl Census {
@@ -150,7 +159,16 @@ impl Census {
     ) -> Worker {
         let (idle, labels, published) = (BTreeMap::new(), BTreeSet::new(), String::new());
         let step: Step<Self> = |census| census.step().map(Some).boxed();
-        let census = Self { catalog, gossip, delivery, idle, labels, published, inputs: None, settled: None };
+        let census = Self {
+            catalog,
+            gossip,
+            delivery,
+            idle,
+            labels,
+            published,
+            inputs: None,
+            settled: None,
+        };
         Worker::new("outbox-census", NextStep::after(INTERVAL), census, step)
     }
 
@@ -158,29 +176,36 @@ impl Census {
         let clock = Arc::clone(&self.catalog.coordinator.context().clock);
         let started = clock.monotonic();
         let is_unchanged = self.is_unchanged();
-let settled = self.settled.take().filter(|_| is_unchanged);
-// A count can miss a change that was announced earlier and is not durable yet.
-let is_settled = settled.is_some() || (is_unchanged && self.catalog.coordinator.replica().rows().waiting() == 0);
-let counted = match settled { Some(lanes) => Ok(lanes), None => self.count().await };
+        let settled = self.settled.take().filter(|_| is_unchanged);
+        // A count can miss a change that was announced earlier and is not durable yet.
+        let is_settled = settled.is_some()
+            || (is_unchanged && self.catalog.coordinator.replica().rows().waiting() == 0);
+        let counted = match settled {
+            Some(lanes) => Ok(lanes),
+            None => self.count().await,
+        };
         let pause = INTERVAL.max(clock.monotonic().since(started) * (TIME_DIVISOR - 1));
         let next = NextStep::after(pause).with_error_of(&counted);
         if let Ok(lanes) = counted {
             self.publish(&lanes, clock.wall());
-            self.schedule(&lanes); self.settled = Some(lanes).filter(|lanes| is_settled && lanes.values().all(|it| !it.has_recent));
+            self.schedule(&lanes);
+            self.settled =
+                Some(lanes).filter(|lanes| is_settled && lanes.values().all(|it| !it.has_recent));
         }
         next
     }
 
     /// Returns whether the index, the assignment and the buckets are as they were at the last call.
-fn is_unchanged(&mut self) -> bool {
-let is_index_changed = self.catalog.outbox.is_index_changed.swap(false, Ordering::AcqRel);
-let Ok(assignment) = self.catalog.assignment() else { return false };
-let buckets = self.catalog.registry.bucket_changes();
-let before = self.inputs.replace((Arc::clone(&assignment), buckets));
-!is_index_changed && before.is_some_and(|it| Arc::ptr_eq(&it.0, &assignment) && it.1 == buckets)
-}
+    fn is_unchanged(&mut self) -> bool {
+        let is_index_changed = self.catalog.outbox.is_index_changed.swap(false, Ordering::AcqRel);
+        let Ok(assignment) = self.catalog.assignment() else { return false };
+        let buckets = self.catalog.registry.bucket_changes();
+        let before = self.inputs.replace((Arc::clone(&assignment), buckets));
+        !is_index_changed
+            && before.is_some_and(|it| Arc::ptr_eq(&it.0, &assignment) && it.1 == buckets)
+    }
 
-async fn count(&self) -> Result<BTreeMap<LaneId, LaneCount>, CatalogError> {
+    async fn count(&self) -> Result<BTreeMap<LaneId, LaneCount>, CatalogError> {
         let (coordinator, mut lanes) = (&self.catalog.coordinator, BTreeMap::new());
         let (now, mut rest) = (coordinator.context().clock.wall(), Some(whole_index()));
         while let Some(range) = rest {
@@ -192,7 +217,8 @@ async fn count(&self) -> Result<BTreeMap<LaneId, LaneCount>, CatalogError> {
                         responsibility: Responsibility::for_bucket(&self.catalog, entry.lane)?,
                         pending: 0,
                         oldest: None,
-                        has_overdue: false, has_recent: false,
+                        has_overdue: false,
+                        has_recent: false,
                         to_report: BTreeMap::new(),
                     })
                 });
@@ -206,7 +232,9 @@ async fn count(&self) -> Result<BTreeMap<LaneId, LaneCount>, CatalogError> {
     }
 
     /// Requests sweeps, reports the rows of other nodes, and stops idle lanes.
-    fn schedule(&mut self, lanes: &BTreeMap<LaneId, LaneCount>) { let (state, mut reports) = (&self.catalog.outbox, Vec::new()); for (&lane, count) in lanes {
+    fn schedule(&mut self, lanes: &BTreeMap<LaneId, LaneCount>) {
+        let (state, mut reports) = (&self.catalog.outbox, Vec::new());
+        for (&lane, count) in lanes {
             if !may_process(&count.responsibility.bucket, lane.subscription) {
                 continue;
             }

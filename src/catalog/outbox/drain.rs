@@ -1,7 +1,7 @@
 //! Delivery of the pending changes of one key to one subscription.
 
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use crate::error::CatalogError;
 use crate::outbox_index::{IndexEntry, LaneId, entries_of, outbox_in};
@@ -355,7 +355,8 @@ impl Catalog {
             let outbox = record.and_then(|record| outbox_in(row.table, record));
             let mut batch = Batch::new();
             if !entries_of(row, outbox.as_deref()).iter().any(|expected| expected.key() == key) {
-                batch.delete(Family::Local, key.clone()); self.outbox.is_index_changed.store(true, Ordering::Release);
+                batch.delete(Family::Local, key.clone());
+                self.outbox.is_index_changed.store(true, Ordering::Release);
             }
             batch
         };

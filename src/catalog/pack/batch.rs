@@ -2,19 +2,13 @@
 
 use crate::jobs::{is_efficient, stripe_bytes};
 use quorate_base::types::{ByteCount, Code};
-use quorate_blob::{EXTENT_BYTES_MAX};
+use quorate_blob::EXTENT_BYTES_MAX;
 
 use super::index::ENTRY_OVERHEAD;
 use super::members::PackMember;
 
 /// The maximum number of members of a pack. It bounds the reads of one review.
 const MEMBERS_MAX: usize = 4_096;
-
-
-
-
-
-
 
 /// Returns the largest number of leading `members` that form an efficient pack, which may be zero.
 pub(super) fn efficient_prefix<'a>(

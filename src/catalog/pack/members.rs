@@ -9,14 +9,19 @@ use futures_util::future::try_join_all;
 
 use crate::error::CatalogError;
 use crate::row_keys::object_row_of;
-use crate::rows::{BodyLocation, ObjectRow, StoredObject, VersionId, VersionLocation, VersionRow, VersionState, parse_version_key, version_row_of, versions_prefix};
+use crate::rows::{
+    BodyLocation, ObjectRow, StoredObject, VersionId, VersionLocation, VersionRow, VersionState,
+    parse_version_key, version_row_of, versions_prefix,
+};
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::codec::decode_format;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::probe;
 use quorate_base::types::Key;
 use quorate_blob::{BlobError, CHUNK_BYTES, ExtentRef, ObjectName};
-use quorate_cluster::tables::{HeldBy, Outcome, ReadDetail, Record, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId};
+use quorate_cluster::tables::{
+    HeldBy, Outcome, ReadDetail, Record, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
+};
 use quorate_registry::settings::StorageClass;
 
 use super::index::{IndexEntry, PackIndex, is_beyond, key_bounds};

@@ -117,8 +117,8 @@ impl ReviewDelays {
     /// Returns whether a pack with `dead` of `total` bytes should be repacked.
     pub(crate) fn is_wasteful(&self, dead: u64, total: u64, since: HybridTime) -> bool {
         // The segment logs need half of the period to erase a freed pack, and the reviews and grace
-// periods need some of the rest.
-let after = self.settings.repack_after / 5 * 2;
+        // periods need some of the rest.
+        let after = self.settings.repack_after / 5 * 2;
         self.is_sparse(dead, total)
             || (dead > 0 && !after.is_zero() && self.has_passed(since, after))
     }

@@ -76,17 +76,20 @@ impl Catalog {
             published: None,
         };
         let step: Step<Packer> = |packer| packer.step().map(Some).boxed();
-        Worker::new("packer", NextStep::after(ROUND_PAUSE_MIN), state, step).counting("bytes", || PACKED_BYTES.get())
+        Worker::new("packer", NextStep::after(ROUND_PAUSE_MIN), state, step)
+            .counting("bytes", || PACKED_BYTES.get())
     }
 
     /// Returns the packing status of `bucket`, according to the nodes that respond.
     pub async fn packing_status(&self, bucket: &BucketRecord) -> PackingStatus {
         let mut status = self.local_packing_status(bucket.id).await.unwrap_or_default();
         let Ok(layout) = self.coordinator.layout() else { return status };
-        let (me, request) = (self.coordinator.context().node, CatalogRequest::Packing { bucket: bucket.id });
+        let (me, request) =
+            (self.coordinator.context().node, CatalogRequest::Packing { bucket: bucket.id });
         let members = layout.members().iter().map(|member| member.node);
         let peers = members.filter(|node| *node != me && self.coordinator.is_live(*node));
-        let queries: Vec<_> = peers.map(|node| call_peer(&self.coordinator, node, &request)).collect();
+        let queries: Vec<_> =
+            peers.map(|node| call_peer(&self.coordinator, node, &request)).collect();
         for reply in join_all(queries).await {
             if let Ok(CatalogReply::Packing { status: remote }) = reply {
                 status.absorb(remote);
@@ -96,7 +99,10 @@ impl Catalog {
     }
 
     /// Returns the status of the segments of a bucket that this node packs.
-    pub(crate) async fn local_packing_status(&self, bucket: BucketId) -> Result<PackingStatus, CatalogError> {
+    pub(crate) async fn local_packing_status(
+        &self,
+        bucket: BucketId,
+    ) -> Result<PackingStatus, CatalogError> {
         let reason = self.packing.wait_reasons.lock().as_ref().map(|all| all.get(&bucket).cloned());
         let (Some(wait_reason), Some(bucket)) = (reason, self.registry.bucket_by_id(bucket)) else {
             return Ok(PackingStatus::default());
@@ -146,9 +152,14 @@ impl Packer {
     async fn begin_round(&mut self) -> Result<(), CatalogError> {
         let catalog = &self.catalog;
         let Ok(assignment) = catalog.assignment() else { return Ok(()) };
-        self.watch.configure(catalog, &assignment, |it| catalog.pack_codes(assignment.layout(), it));
+        self.watch
+            .configure(catalog, &assignment, |it| catalog.pack_codes(assignment.layout(), it));
         let changes = self.watch.refresh(catalog).await?;
-        let mut before = if changes.is_reassigned { std::mem::take(&mut self.segments) } else { BTreeMap::new() };
+        let mut before = if changes.is_reassigned {
+            std::mem::take(&mut self.segments)
+        } else {
+            BTreeMap::new()
+        };
         for shard in self.watch.affected(&changes) {
             let work = self.watch.work_of(catalog, &shard);
             let Some(work) = work.filter(|work| !work.forms.is_empty()) else { continue };
@@ -173,10 +184,12 @@ impl Packer {
         let mut scan = SegmentScan::new(segment, work);
         scan.pending_bytes = totals.of(|form| qualifies(&codes, form)).bytes;
         let fills_stripe = |code: &Code| {
-            let pending = totals.of(|it| codes.get(&it.class) == Some(code) && it.is_packable(*code));
+            let pending =
+                totals.of(|it| codes.get(&it.class) == Some(code) && it.is_packable(*code));
             pending.bytes >= stripe_bytes(*code)
         };
-        let narrowest = codes.values().copied().filter(fills_stripe).min_by_key(|it| it.fragments());
+        let narrowest =
+            codes.values().copied().filter(fills_stripe).min_by_key(|it| it.fragments());
         if let Some(code) = narrowest {
             scan.wait_reason = self.obstacle(code).await?;
             scan.cursor = scan.wait_reason.is_none().then(|| (TableId::Objects, Bytes::new()));
@@ -191,7 +204,11 @@ impl Packer {
     }
 
     /// Writes a planned pack, unless the bucket or the cluster no longer permits it.
-    async fn write(&self, scan: &mut SegmentScan, (code, members): (Code, Vec<PackMember>)) -> Result<(), CatalogError> {
+    async fn write(
+        &self,
+        scan: &mut SegmentScan,
+        (code, members): (Code, Vec<PackMember>),
+    ) -> Result<(), CatalogError> {
         let (catalog, assignment) = (&self.catalog, self.catalog.assignment()?);
         let bucket = catalog.registry.bucket_by_id(scan.work.bucket.id).filter(|bucket| {
             catalog.pack_codes(assignment.layout(), bucket) == *scan.work.policy
@@ -214,7 +231,11 @@ impl Packer {
     }
 
     /// Records the `result` of a step and returns it. Ends the scan if no work remains.
-    fn continue_scan(&mut self, mut scan: SegmentScan, result: Result<(), CatalogError>) -> Result<(), CatalogError> {
+    fn continue_scan(
+        &mut self,
+        mut scan: SegmentScan,
+        result: Result<(), CatalogError>,
+    ) -> Result<(), CatalogError> {
         if let Err(error) = &result {
             log::warn!(bucket = %scan.work.bucket.id, %error, "packing failed and will be retried");
             PACKING_FAILURES.inc();

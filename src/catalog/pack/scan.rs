@@ -46,7 +46,17 @@ pub(super) struct SegmentScan {
 
 impl SegmentScan {
     pub(super) const fn new(segment: ShardSegment, work: ShardWork<PackCodes>) -> Self {
-        Self { segment, work, cursor: None, open: BTreeMap::new(), planned: VecDeque::new(), due: NEVER, pending_bytes: 0, wait_reason: None, failures: 0 }
+        Self {
+            segment,
+            work,
+            cursor: None,
+            open: BTreeMap::new(),
+            planned: VecDeque::new(),
+            due: NEVER,
+            pending_bytes: 0,
+            wait_reason: None,
+            failures: 0,
+        }
     }
 
     /// Ends the scan, and leaves the segment to the next round.
@@ -58,9 +68,14 @@ impl SegmentScan {
 
 impl Catalog {
     /// Reads the next page of `scan`.
-    pub(super) async fn scan_page(&self, scan: &mut SegmentScan, settings: &PackSettings) -> Result<(), CatalogError> {
+    pub(super) async fn scan_page(
+        &self,
+        scan: &mut SegmentScan,
+        settings: &PackSettings,
+    ) -> Result<(), CatalogError> {
         let Some((table, from)) = scan.cursor.take() else { return Ok(()) };
-        let (bodies, next) = self.indexed_bodies(&scan.segment, &scan.work.forms, (table, &from)).await?;
+        let (bodies, next) =
+            self.indexed_bodies(&scan.segment, &scan.work.forms, (table, &from)).await?;
         let now = self.coordinator.context().time_of_day().0;
         let age = u64::try_from(settings.age.as_millis()).unwrap_or(u64::MAX);
         for body in bodies {
@@ -69,7 +84,11 @@ impl Catalog {
                 continue;
             }
             let Some(record) = self.indexed_record(&body.row, &body.entry).await? else { continue };
-            let Some(RowVersion { key, version, object }) = RowVersion::decode(table, &body.row.sort, &record)? else { continue };
+            let Some(RowVersion { key, version, object }) =
+                RowVersion::decode(table, &body.row.sort, &record)?
+            else {
+                continue;
+            };
             let Some(&code) = scan.work.policy.get(&object.class) else { continue };
             let batch = scan.open.entry((code, self.medium_of(object.class))).or_default();
             let member = PackMember { key, version, class: object.class, body: object.body };

@@ -6,9 +6,9 @@ use bytes::{Bytes, BytesMut};
 use futures_util::TryStreamExt;
 use futures_util::future::join_all;
 
-use crate::jobs::stripe_bytes;
 use crate::error::CatalogError;
-use crate::objects::{BodySwap};
+use crate::jobs::stripe_bytes;
+use crate::objects::BodySwap;
 use crate::rows::{BodyLocation, PackedBody};
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
@@ -17,13 +17,13 @@ use quorate_base::env::probe;
 use quorate_base::ring::Layout;
 use quorate_base::types::{ByteCount, Code, Medium};
 use quorate_blob::{BlobWriteParams, ExtentRef};
-use quorate_cluster::membership::{facts};
+use quorate_cluster::membership::facts;
 use quorate_cluster::tables::{Level, Outcome, Repair};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{StorageAmount, StorageClass};
 use quorate_store::{Batch, Family};
 
-use super::batch::{efficient_prefix};
+use super::batch::efficient_prefix;
 use super::index::{IndexEntry, PackIndex};
 use super::members::{CONCURRENT_MEMBERS, PackMember, PackRef};
 use super::metrics::{PACKED_BYTES, PACKED_OBJECTS, PACKS_WRITTEN};
@@ -41,8 +41,6 @@ fn unavailable(reason: String) -> CatalogError {
 }
 
 impl Catalog {
-
-
     /// Returns the reason why this node must not pack or repack now, if there is one.
     pub(crate) async fn packing_obstacle(&self, repair: &Repair) -> Option<String> {
         if let Ok(Some(node)) = self.coordinator.member_below(facts::SCALING_REVISION)

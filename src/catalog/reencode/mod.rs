@@ -6,7 +6,7 @@
 //!
 //! The first live replica of each shard is responsible for that shard. The job counts the
 //! shard's bodies that differ from the [policy](super::encoding_policy), rewrites them, and counts
-//! again. 
+//! again.
 //! It finds those bodies in the [job index](super::jobs). Only a shrinking plan makes it scan the
 //! records, because the plan must not depend on the index.
 //!

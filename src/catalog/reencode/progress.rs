@@ -33,8 +33,6 @@ pub(super) fn may_be_too_wide(layout: &Layout, bucket: &BucketRecord) -> bool {
 }
 
 impl Catalog {
-
-
     /// Returns the shards of `bucket` that this node checks for a plan.
     ///
     /// Among a shard's replicas that are not declared lost, the first one always selects the shard.
@@ -66,7 +64,8 @@ impl Catalog {
             bytes_left: left.bytes,
             objects_done: done.objects,
             bytes_done: done.bytes,
-            shards_unchecked: shards.values().filter(|it| it.census.is_none()).count() as u64 + u64::from(!self.jobs.is_complete()),
+            shards_unchecked: shards.values().filter(|it| it.census.is_none()).count() as u64
+                + u64::from(!self.jobs.is_complete()),
             blocks_plan,
             waits: waits.into_iter().take(WAITS_MAX).cloned().collect(),
         }

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::jobs::RowForm;
 use crate::encoding_policy::{EncodingPolicy, ExtentForm, Mismatch};
 use crate::error::CatalogError;
+use crate::jobs::RowForm;
 use crate::row_keys::{object_row, parse_upload_or_part_key, upload_row};
 use crate::rows::{
     BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionId,
@@ -95,8 +95,8 @@ pub(super) struct Shard<'a> {
     pub(super) segment: &'a ShardSegment,
     pub(super) policy: &'a EncodingPolicy,
     pub(super) level: Level,
-/// The forms to look up in the job index, or `None` to scan all records.
-pub(super) forms: Option<&'a [RowForm]>,
+    /// The forms to look up in the job index, or `None` to scan all records.
+    pub(super) forms: Option<&'a [RowForm]>,
 }
 
 impl Shard<'_> {
@@ -193,30 +193,38 @@ impl Catalog {
     }
 
     /// Returns the records in the page at `cursor`, and the sort key of the next page.
-async fn records_at(&self, shard: Shard<'_>, cursor: &Cursor) -> Result<(Vec<ScanEntry>, Option<Bytes>), CatalogError> {
-let table = cursor.table;
-let Some(forms) = shard.forms else { let query = ScanQuery {
-            table,
-            slices: vec![shard.routing.clone()],
-            prefix: Bytes::new(),
-            delimiter: None,
-            from: cursor.from.clone(),
-            max: PAGE_ROWS,
-            n: usize::from(shard.bucket.n),
-            level: shard.level,
-            shown: ScanVisibility::Ordinary,
+    async fn records_at(
+        &self,
+        shard: Shard<'_>,
+        cursor: &Cursor,
+    ) -> Result<(Vec<ScanEntry>, Option<Bytes>), CatalogError> {
+        let table = cursor.table;
+        let Some(forms) = shard.forms else {
+            let query = ScanQuery {
+                table,
+                slices: vec![shard.routing.clone()],
+                prefix: Bytes::new(),
+                delimiter: None,
+                from: cursor.from.clone(),
+                max: PAGE_ROWS,
+                n: usize::from(shard.bucket.n),
+                level: shard.level,
+                shown: ScanVisibility::Ordinary,
+            };
+            let page = self.coordinator.scan_within(&query, Some(shard.segment)).await?;
+            return Ok((page.entries, page.next));
         };
-        let page = self.coordinator.scan_within(&query, Some(shard.segment)).await?; return Ok((page.entries, page.next)); };
-let (bodies, next) = self.indexed_bodies(shard.segment, forms, (table, &cursor.from)).await?;
-let mut entries = Vec::new();
-for body in bodies {
-let record = self.indexed_record(&body.row, &body.entry).await?;
-entries.extend(record.map(|record| ScanEntry::Row { sort: body.row.sort, record }));
-}
-Ok((entries, next))
-}
+        let (bodies, next) =
+            self.indexed_bodies(shard.segment, forms, (table, &cursor.from)).await?;
+        let mut entries = Vec::new();
+        for body in bodies {
+            let record = self.indexed_record(&body.row, &body.entry).await?;
+            entries.extend(record.map(|record| ScanEntry::Row { sort: body.row.sort, record }));
+        }
+        Ok((entries, next))
+    }
 
-async fn body_of_upload(
+    async fn body_of_upload(
         &self,
         shard: Shard<'_>,
         cursor: Cursor,

@@ -129,11 +129,11 @@ impl Schedule {
     }
 
     /// Returns whether no plan, pass or write needs the shard at the moment.
-pub(super) fn is_idle(&self) -> bool {
-self.plan.is_none() && self.is_counted && self.pass.is_none() && !self.is_dirty
-}
+    pub(super) fn is_idle(&self) -> bool {
+        self.plan.is_none() && self.is_counted && self.pass.is_none() && !self.is_dirty
+    }
 
-/// Records a failure and backs off.
+    /// Records a failure and backs off.
     pub(super) fn fail(&mut self, failure: Option<String>, now: Monotonic) {
         let limit = if self.plan.is_some() { BACKOFF_MAX_IN_PLAN } else { BACKOFF_MAX };
         self.retry_at = now + ExponentialBackoff::new(BACKOFF_MIN, limit).delay(self.failures);
@@ -177,8 +177,8 @@ self.plan.is_none() && self.is_counted && self.pass.is_none() && !self.is_dirty
         self.count_at = match self.plan {
             Some(_) if is_narrow && !is_settled => self.settled_at,
             // The job index reports when clients delete the remaining objects.
-None if is_complete => now + RECOUNT_INTERVAL,
-_ if is_complete && pass.found.0.is_empty() => now + RECOUNT_INTERVAL,
+            None if is_complete => now + RECOUNT_INTERVAL,
+            _ if is_complete && pass.found.0.is_empty() => now + RECOUNT_INTERVAL,
             // Recount soon, so that the health warning clears if clients delete the remaining
             // objects.
             _ => self.pause_ends_at,

@@ -27,7 +27,9 @@ const MANIFESTS_PER_STEP: usize = 32;
 pub(super) fn is_suspect(policy: &EncodingPolicy, form: RowForm) -> bool {
     let differs_from = |class| policy.classify(class, form.extent).is_some();
     match form.kind {
-        RowKind::Small | RowKind::Padded | RowKind::Extents | RowKind::Packed => differs_from(form.class),
+        RowKind::Small | RowKind::Padded | RowKind::Extents | RowKind::Packed => {
+            differs_from(form.class)
+        }
         // A part that suits any class is safe, so it can wait until its upload is completed.
         RowKind::Part => StorageClass::ALL.into_iter().all(differs_from),
         RowKind::MixedManifest => true,
@@ -43,7 +45,9 @@ impl Catalog {
         }
         let check = async {
             self.await_announced().await;
-            let page = self.index_entries(KeyRange::prefix(UNCHECKED_MANIFESTS), MANIFESTS_PER_STEP).await?;
+            let page = self
+                .index_entries(KeyRange::prefix(UNCHECKED_MANIFESTS), MANIFESTS_PER_STEP)
+                .await?;
             let checks: Vec<_> = page.iter().map(|it| Box::pin(self.check_manifest(it))).collect();
             let checked = join_all(checks).await.into_iter().collect::<Result<Vec<bool>, _>>()?;
             Ok::<_, CatalogError>(checked.len() == MANIFESTS_PER_STEP && checked.contains(&true))
@@ -55,7 +59,8 @@ impl Catalog {
     /// Reads the manifest that an entry names. Returns `false` if the row has no manifest.
     async fn check_manifest(&self, (key, value): &IndexEntry) -> Result<bool, CatalogError> {
         let table = key.get(UNCHECKED_MANIFESTS.len()).copied().and_then(TableId::from_number);
-        let row = table.and_then(|it| RowKey::parse(it, &key.slice(UNCHECKED_MANIFESTS.len() + 1..)));
+        let row =
+            table.and_then(|it| RowKey::parse(it, &key.slice(UNCHECKED_MANIFESTS.len() + 1..)));
         let Some(row) = row else { return Ok(false) };
         let Some(record) = self.indexed_record(&row, key).await? else { return Ok(false) };
         // The count reports a manifest that cannot be read.
@@ -71,7 +76,8 @@ impl Catalog {
                 true => batch.delete(Family::Local, mixed),
                 false => batch.put(Family::Local, mixed, Bytes::new()),
             }
-        }).await?;
+        })
+        .await?;
         Ok(true)
     }
 
@@ -81,7 +87,8 @@ impl Catalog {
         let body = RowVersion::decode(row.table, &row.sort, record).ok()??.object.body;
         let BodyLocation::Manifest(manifest) = body else { return None };
         let extents = load_manifest(&self.blobs, &manifest, usize::from(bucket.n)).await.ok()?;
-        let mut forms = manifest.iter().chain(&extents).map(|it| ExtentForm::in_body(it, usize::MAX));
+        let mut forms =
+            manifest.iter().chain(&extents).map(|it| ExtentForm::in_body(it, usize::MAX));
         let first = forms.next()?;
         Some(forms.all(|form| form == first))
     }

@@ -8,9 +8,9 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use prometheus::{IntCounter, IntGauge, IntGaugeVec};
 
-use crate::jobs::{Assignment, Follower, FormWatch, Pace, RowForm, ShardWork, WatchChanges};
 use crate::encoding_policy::{EncodingPolicy, Mismatch};
 use crate::error::CatalogError;
+use crate::jobs::{Assignment, Follower, FormWatch, Pace, RowForm, ShardWork, WatchChanges};
 use crate::rows::BodyLocation;
 use crate::service::Catalog;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics};
@@ -64,7 +64,6 @@ const REVIEW_FACTOR: u32 = 200;
 /// The time after which a step does not start on another body.
 const STEP_MAX: Duration = Duration::from_secs(2);
 
-
 /// The disk usage, in percent, at which rewrites stop. It is above the usage at which the collector
 /// shortens the read grace period, so replaced extents are freed quickly and the job can continue.
 const USED_PERCENT_MAX: u64 = 92;
@@ -81,8 +80,9 @@ struct ShardTask {
     bucket: Arc<BucketRecord>,
     policy: Arc<EncodingPolicy>,
     forms: Vec<RowForm>,
-/// Whether the last pass has met a body that may differ from its class.
-has_suspects: bool, schedule: Schedule,
+    /// Whether the last pass has met a body that may differ from its class.
+    has_suspects: bool,
+    schedule: Schedule,
 }
 
 /// The cluster conditions that limit rewrites.
@@ -116,9 +116,10 @@ impl Conditions {
 struct Reencoder {
     catalog: Catalog,
     repair: Arc<Repair>,
-    watch: FormWatch<EncodingPolicy>, tasks: BTreeMap<ShardSegment, ShardTask>,
-/// The segments in which the watch has reported bodies that are now gone, with the policy.
-finished: BTreeMap<ShardSegment, Arc<EncodingPolicy>>,
+    watch: FormWatch<EncodingPolicy>,
+    tasks: BTreeMap<ShardSegment, ShardTask>,
+    /// The segments in which the watch has reported bodies that are now gone, with the policy.
+    finished: BTreeMap<ShardSegment, Arc<EncodingPolicy>>,
     conditions: Conditions,
     review_at: Monotonic,
     /// The gossip facts that were published last.
@@ -133,7 +134,9 @@ impl Catalog {
         let state = Reencoder {
             catalog: self.clone(),
             repair: Arc::clone(repair),
-            watch: FormWatch::new(Follower::Reencoder, is_suspect), tasks: BTreeMap::new(), finished: BTreeMap::new(),
+            watch: FormWatch::new(Follower::Reencoder, is_suspect),
+            tasks: BTreeMap::new(),
+            finished: BTreeMap::new(),
             conditions: Conditions::default(),
             review_at: self.coordinator.context().clock.monotonic(),
             published: BTreeMap::new(),
@@ -152,10 +155,14 @@ impl Reencoder {
     }
 
     async fn step(&mut self) -> NextStep {
-        let Ok(assignment) = self.catalog.assignment() else { return NextStep::after(REVIEW_INTERVAL); };
-if self.now() >= self.review_at && let failed @ Err(_) = Box::pin(self.review(&assignment)).await {
-return NextStep::after(REVIEW_INTERVAL).with_error_of(&failed);
-}
+        let Ok(assignment) = self.catalog.assignment() else {
+            return NextStep::after(REVIEW_INTERVAL);
+        };
+        if self.now() >= self.review_at
+            && let failed @ Err(_) = Box::pin(self.review(&assignment)).await
+        {
+            return NextStep::after(REVIEW_INTERVAL).with_error_of(&failed);
+        }
         let started = self.now();
         let Some((segment, kind)) = self.most_urgent(started) else {
             return NextStep::after(self.review_at.since(started));
@@ -174,9 +181,14 @@ return NextStep::after(REVIEW_INTERVAL).with_error_of(&failed);
             }
         }
         let is_routine = kind == PassKind::Count && task.schedule.plan.is_none();
-        let pause = self.catalog.pause_after(if is_routine { Pace::HALF } else { Pace::FULL }, started);
+        let pause =
+            self.catalog.pause_after(if is_routine { Pace::HALF } else { Pace::FULL }, started);
         self.publish_status(&segment, &task);
-        if task.schedule.is_idle() && !task.has_suspects { self.finished.insert(segment, task.policy); } else { self.tasks.insert(segment, task); }
+        if task.schedule.is_idle() && !task.has_suspects {
+            self.finished.insert(segment, task.policy);
+        } else {
+            self.tasks.insert(segment, task);
+        }
         NextStep::after(pause + Duration::from_millis(1)).with_error_of(&next)
     }
 
@@ -194,96 +206,119 @@ return NextStep::after(REVIEW_INTERVAL).with_error_of(&failed);
 
     /// Refreshes the set of shards, their policies and the conditions, and reports the totals.
     async fn review(&mut self, assignment: &Arc<Assignment>) -> Result<(), CatalogError> {
-let (catalog, layout) = (&self.catalog, &**assignment.layout());
-// The manifests remain queued after a failure, which must not stop the other work.
-let has_manifests = catalog.check_manifests().await.unwrap_or(false);
-let placements = catalog.classes.placements(layout);
-self.watch.configure(catalog, assignment, |it| catalog.encoding_policy(layout, &placements.target, it));
-let changes = self.watch.refresh(catalog).await?;
-let now = self.now();
-self.assign(assignment, changes, now);
+        let (catalog, layout) = (&self.catalog, &**assignment.layout());
+        // The manifests remain queued after a failure, which must not stop the other work.
+        let has_manifests = catalog.check_manifests().await.unwrap_or(false);
+        let placements = catalog.classes.placements(layout);
+        self.watch.configure(catalog, assignment, |it| {
+            catalog.encoding_policy(layout, &placements.target, it)
+        });
+        let changes = self.watch.refresh(catalog).await?;
+        let now = self.now();
+        self.assign(assignment, changes, now);
         let conditions = self.observe(layout).await;
         if !conditions.up.is_subset(&self.conditions.up) {
             self.tasks.values_mut().for_each(|task| task.schedule.retry(now));
         }
         self.conditions = conditions;
         let spent = self.now().since(now).min(REVIEW_INTERVAL / 20);
-        if !has_manifests { self.review_at = self.now() + spent.saturating_mul(REVIEW_FACTOR).max(REVIEW_INTERVAL); }
+        if !has_manifests {
+            self.review_at = self.now() + spent.saturating_mul(REVIEW_FACTOR).max(REVIEW_INTERVAL);
+        }
         let written = std::mem::take(&mut *self.catalog.backlog.written.lock());
         for (segment, task) in &mut self.tasks {
             let Some(written) = written.get(&segment.routing) else { continue };
             if written.iter().any(|code| !task.policy.fits(*code)) {
-                task.schedule
-                    .record_write(Mismatch::TooWide, self.catalog.monotonic());
+                task.schedule.record_write(Mismatch::TooWide, self.catalog.monotonic());
             }
         }
         self.catalog.backlog.shards.lock().retain(|segment, _| self.tasks.contains_key(segment));
         self.tasks.iter().for_each(|(segment, task)| self.publish_status(segment, task));
-        self.report(); Ok(())
+        self.report();
+        Ok(())
     }
 
     /// Creates a task for each segment that has suspects or that a plan waits for.
-fn assign(&mut self, assignment: &Assignment, mut changes: WatchChanges, now: Monotonic) { let layout = &**assignment.layout();
+    fn assign(&mut self, assignment: &Assignment, mut changes: WatchChanges, now: Monotonic) {
+        let layout = &**assignment.layout();
         // A member whose release is too old to read erasure codes would change the meaning of every
         // class. A member that is down and declared lost is ignored, because a new node may never
         // have learned its release.
         let is_behind = |node: NodeId| {
-            let is_gone = layout.course().lost.contains(&node) && !self.catalog.coordinator.is_live(node);
+            let is_gone =
+                layout.course().lost.contains(&node) && !self.catalog.coordinator.is_live(node);
             !is_gone
                 && !layout.course().is_out(node)
                 && !self.catalog.coordinator.peers().knows_kept(node)
         };
         if layout.members().iter().any(|member| is_behind(member.node)) {
-self.tasks.clear(); self.finished.clear(); self.watch.forget_assignment();
-return; }
-let plan = shrinking_plan(layout);
-changes.is_reassigned |= plan.is_some();
-let (mut before, mut finished) = match changes.is_reassigned {
-true => (std::mem::take(&mut self.tasks), std::mem::take(&mut self.finished)),
-false => (BTreeMap::new(), BTreeMap::new()),
-};
-// Allow one timeout for assembling a body and one for writing its record.
-let settle = self.catalog.coordinator.patience().answer * 2;
-for (segment, ShardWork { bucket, policy, forms }) in self.affected_segments(assignment, &changes) {
-let plan = plan.filter(|_| may_be_too_wide(layout, &bucket));
-let is_changed = changes.shards.contains(&segment.routing);
-if finished.remove(&segment).as_ref() == Some(&policy) && plan.is_none() && !is_changed {
-self.finished.insert(segment, policy);
-continue;
-}
-self.finished.remove(&segment);
-let known = before.remove(&segment).or_else(|| self.tasks.remove(&segment));
-let known = known.filter(|task| task.policy == policy && task.schedule.plan == plan);
-let has_suspects = known.as_ref().is_some_and(|task| task.has_suspects);
-let mut schedule = known.map_or_else(|| Schedule::new(plan, now, settle), |task| task.schedule);
-if is_changed { schedule.record_write(Mismatch::Outdated, now); }
-self.tasks.insert(segment, ShardTask { bucket, policy, forms, has_suspects, schedule });
-}
-}
+            self.tasks.clear();
+            self.finished.clear();
+            self.watch.forget_assignment();
+            return;
+        }
+        let plan = shrinking_plan(layout);
+        changes.is_reassigned |= plan.is_some();
+        let (mut before, mut finished) = match changes.is_reassigned {
+            true => (std::mem::take(&mut self.tasks), std::mem::take(&mut self.finished)),
+            false => (BTreeMap::new(), BTreeMap::new()),
+        };
+        // Allow one timeout for assembling a body and one for writing its record.
+        let settle = self.catalog.coordinator.patience().answer * 2;
+        for (segment, ShardWork { bucket, policy, forms }) in
+            self.affected_segments(assignment, &changes)
+        {
+            let plan = plan.filter(|_| may_be_too_wide(layout, &bucket));
+            let is_changed = changes.shards.contains(&segment.routing);
+            if finished.remove(&segment).as_ref() == Some(&policy) && plan.is_none() && !is_changed
+            {
+                self.finished.insert(segment, policy);
+                continue;
+            }
+            self.finished.remove(&segment);
+            let known = before.remove(&segment).or_else(|| self.tasks.remove(&segment));
+            let known = known.filter(|task| task.policy == policy && task.schedule.plan == plan);
+            let has_suspects = known.as_ref().is_some_and(|task| task.has_suspects);
+            let mut schedule =
+                known.map_or_else(|| Schedule::new(plan, now, settle), |task| task.schedule);
+            if is_changed {
+                schedule.record_write(Mismatch::Outdated, now);
+            }
+            self.tasks.insert(segment, ShardTask { bucket, policy, forms, has_suspects, schedule });
+        }
+    }
 
-fn affected_segments(&self, assignment: &Assignment, changes: &WatchChanges) -> Vec<(ShardSegment, ShardWork<EncodingPolicy>)> {
-let (catalog, layout, mut all) = (&self.catalog, &**assignment.layout(), Vec::new());
-let has_plan = shrinking_plan(layout).is_some();
-let is_awaited = |bucket: &BucketRecord| has_plan && may_be_too_wide(layout, bucket);
-let buckets = if has_plan { catalog.registry.buckets() } else { Vec::new() };
-for bucket in buckets.iter().filter(|bucket| is_awaited(bucket)) {
-for segment in catalog.shards_to_reencode(layout, bucket) {
-let work = self.watch.work_of(catalog, &segment.routing);
-all.extend(work.map(|work| (segment, work)));
-}
-}
-for shard in self.watch.affected(changes) {
-let work = self.watch.work_of(catalog, &shard);
-let Some(work) = work.filter(|it| !it.forms.is_empty() && !is_awaited(&it.bucket)) else { continue };
-let own = assignment.own_segments(&shard, work.bucket.n);
-all.extend(own.into_iter().map(|segment| (segment, work.clone())));
-}
-all
+    fn affected_segments(
+        &self,
+        assignment: &Assignment,
+        changes: &WatchChanges,
+    ) -> Vec<(ShardSegment, ShardWork<EncodingPolicy>)> {
+        let (catalog, layout, mut all) = (&self.catalog, &**assignment.layout(), Vec::new());
+        let has_plan = shrinking_plan(layout).is_some();
+        let is_awaited = |bucket: &BucketRecord| has_plan && may_be_too_wide(layout, bucket);
+        let buckets = if has_plan { catalog.registry.buckets() } else { Vec::new() };
+        for bucket in buckets.iter().filter(|bucket| is_awaited(bucket)) {
+            for segment in catalog.shards_to_reencode(layout, bucket) {
+                let work = self.watch.work_of(catalog, &segment.routing);
+                all.extend(work.map(|work| (segment, work)));
+            }
+        }
+        for shard in self.watch.affected(changes) {
+            let work = self.watch.work_of(catalog, &shard);
+            let Some(work) = work.filter(|it| !it.forms.is_empty() && !is_awaited(&it.bucket))
+            else {
+                continue;
+            };
+            let own = assignment.own_segments(&shard, work.bucket.n);
+            all.extend(own.into_iter().map(|segment| (segment, work.clone())));
+        }
+        all
     }
 
     async fn observe(&self, layout: &Layout) -> Conditions {
         let members = layout.members().iter().map(|member| member.node);
-        let up: BTreeSet<NodeId> = members.filter(|node| self.catalog.coordinator.is_live(*node)).collect();
+        let up: BTreeSet<NodeId> =
+            members.filter(|node| self.catalog.coordinator.is_live(*node)).collect();
         let has_work = self.catalog.backlog.census(None).pending().objects > 0;
         let halt = if self.tasks.is_empty() {
             None
@@ -367,9 +402,17 @@ all
         let (bucket, policy) = (Arc::clone(&task.bucket), Arc::clone(&task.policy));
         let level = level_of(layout, segment, task, pass.kind);
         let forms = task.schedule.plan.is_none().then(|| task.forms.clone());
-let shard = Shard { bucket: &bucket, routing: &segment.routing, segment, policy: &policy, level, forms: forms.as_deref() };
-let (bodies, next) = self.catalog.bodies_at(shard, &pass.cursor).await?;
-task.has_suspects = !bodies.is_empty() || (task.has_suspects && pass.cursor != Cursor::start());
+        let shard = Shard {
+            bucket: &bucket,
+            routing: &segment.routing,
+            segment,
+            policy: &policy,
+            level,
+            forms: forms.as_deref(),
+        };
+        let (bodies, next) = self.catalog.bodies_at(shard, &pass.cursor).await?;
+        task.has_suspects =
+            !bodies.is_empty() || (task.has_suspects && pass.cursor != Cursor::start());
         let deadline = self.now() + STEP_MAX;
         for body in bodies {
             if self.now() >= deadline {
@@ -464,8 +507,6 @@ task.has_suspects = !bodies.is_empty() || (task.has_suspects && pass.cursor != C
         Ok(rewritten.has_more)
     }
 }
-
-
 
 /// Returns the consistency level at which a pass reads.
 ///

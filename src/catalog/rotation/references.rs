@@ -19,7 +19,6 @@ use quorate_registry::KeyName;
 pub(super) const TABLES: [TableId; 5] =
     [TableId::Objects, TableId::Versions, TableId::Uploads, TableId::Kv, TableId::Registers];
 
-
 /// Returns the object key or KV key to which a row belongs.
 pub(super) fn client_key(row: &RowKey) -> Option<Key> {
     let key = match row.table {

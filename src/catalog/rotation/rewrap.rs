@@ -12,9 +12,11 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use crate::jobs::RowCursor;
 use crate::error::CatalogError;
-use crate::key_messages::{KeyCallError, KeyReply, KeyRequest, RewrapPage, send_key_request, storage_members};
+use crate::jobs::RowCursor;
+use crate::key_messages::{
+    KeyCallError, KeyReply, KeyRequest, RewrapPage, send_key_request, storage_members,
+};
 use crate::rows::VersionId;
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{deadline_in, log};
@@ -158,16 +160,20 @@ impl KeyRotation<'_> {
         };
         let clock = &*self.catalog.coordinator.context().clock;
         let until = deadline_in(clock, PAGE_TIME);
-        
+
         let (mut done, mut next) = (RewrapPage::default(), Some(from));
         while let Some(cursor) = next.take() {
-            let (rows, following) = self.catalog.local_rows_at(&TABLES, bucket.id.as_bytes(), &cursor).await?;
+            let (rows, following) =
+                self.catalog.local_rows_at(&TABLES, bucket.id.as_bytes(), &cursor).await?;
             for batch in rows.chunks(BATCH_ROWS) {
                 let has_progress = done.seen + done.rewrapped > 0 || !done.left.is_empty();
                 if has_progress && (clock.monotonic() >= until || done.left.len() >= PAGE_FAILURES)
                 {
                     let key = batch.first().map(|first| first.row.stored(first.partition));
-                    return Ok(RewrapPage { next: key.map(|key| RowCursor { table: cursor.table, key }), ..done });
+                    return Ok(RewrapPage {
+                        next: key.map(|key| RowCursor { table: cursor.table, key }),
+                        ..done
+                    });
                 }
                 self.rewrap_batch(&bucket, batch, &mut done).await?;
             }

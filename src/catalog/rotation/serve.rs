@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 
-use crate::jobs::RowCursor;
 use crate::error::CatalogError;
+use crate::jobs::RowCursor;
 use crate::key_messages::{KeyCallError, KeyReply, KeyRequest, send_key_request};
 use quorate_base::types::NodeId;
 use quorate_cluster::tables::ReplicationError;

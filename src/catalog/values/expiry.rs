@@ -103,9 +103,12 @@ impl Catalog {
                 if let Err(error) = &result {
                     log::debug!(%error, "failed to delete expired keys");
                 }
-                
-                let pause =
-                    if let Ok(true) = result { reclaimer.catalog.pause_for_clients() } else { PAUSE };
+
+                let pause = if let Ok(true) = result {
+                    reclaimer.catalog.pause_for_clients()
+                } else {
+                    PAUSE
+                };
                 Some(NextStep::after(pause).with_error_of(&result))
             }
             .boxed()

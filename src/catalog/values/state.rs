@@ -134,7 +134,7 @@ pub(super) enum KeyRecord {
 /// Returns the size of the values in a row, or `None` if it has none. An expired value counts until
 /// it is removed.
 pub(crate) fn stored_size(table: TableId, row: &[u8]) -> Result<Option<u64>, FormatError> {
-Ok(KeyRecord::decode(table, row)?.summary(UnixMillis(0)).map(|summary| summary.bytes))
+    Ok(KeyRecord::decode(table, row)?.summary(UnixMillis(0)).map(|summary| summary.bytes))
 }
 
 impl KeyRecord {

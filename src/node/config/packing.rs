@@ -26,7 +26,7 @@ pub struct Packing {
     /// Share of live data, in percent, below which a pack is repacked.
     #[serde(deserialize_with = "count")]
     pub repack_below: u32,
-    /// Time after a deletion at which its pack is repacked in any case. Zero disables this rule.
+    /// Time within which deleted data leaves the disks in any case. Zero disables this rule.
     #[serde(deserialize_with = "duration::deserialize")]
     pub repack_after: Duration,
 }
