@@ -86,6 +86,7 @@ pub const MARKS: &[&str] = &[
     "a member that is out becomes a sole holder",
     "a member that was written off has emptied its disks",
     "a merge combines concurrent values",
+    "a misplaced extent returns to its medium",
     "a new version loses a race with another",
     "a node dropped its non-owned rows",
     "a pack is found unreferenced",

@@ -40,7 +40,7 @@ use super::registrar::ExtentRegistrar;
 static MOVED_BYTES: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter(
         "quorate_disk_moved_bytes_total",
-        "Bytes moved from retiring disks to other disks of the same node.",
+        "Bytes moved between the disks of this node, from retiring disks or to another medium.",
     )
 });
 
@@ -65,8 +65,8 @@ const FLAG_BATCH_EXTENTS: usize = 256;
 
 /// Maximum number of extents moved concurrently, so that their seals share syncs.
 /// `MOVE_BATCH_BYTES` also limits the batch.
-const MOVE_BATCH_EXTENTS: usize = 32;
-const MOVE_BATCH_BYTES: u64 = 32 << 20;
+pub(super) const MOVE_BATCH_EXTENTS: usize = 32;
+pub(super) const MOVE_BATCH_BYTES: u64 = 32 << 20;
 
 /// Maximum move rate, in bytes per second.
 const BYTES_PER_SECOND: u64 = 256 << 20;
@@ -83,6 +83,10 @@ struct DrainPass {
 }
 
 type DrainPasses = BTreeMap<DrainingDisk, DrainPass>;
+
+/// The state of the disk that an extent leaves.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source { Online, Offline }
 
 /// The worker state for detecting failed disks and draining offline or retiring disks.
 #[derive(Clone)]
@@ -192,8 +196,9 @@ impl DiskRecovery {
             };
             return Ok(POLL_INTERVAL);
         };
-        let moved =
-            join_all(page.iter().map(|stored| self.drain_or_skip_extent(stored.extent, source)))
+        let state = if source.is_out { Source::Offline } else { Source::Online };
+let moved =
+            join_all(page.iter().map(|stored| self.drain_or_skip_extent(stored.extent, state)))
                 .await;
         let bytes = moved.into_iter().sum::<Result<u64, _>>()?;
         pass.after = Some(last);
@@ -206,14 +211,10 @@ impl DiskRecovery {
 
     /// Calls [`Self::drain_extent`] and ignores errors that affect only this extent, so that they
     /// do not block the other extents.
-    async fn drain_or_skip_extent(
-        &self,
-        extent: ExtentId,
-        source: DrainingDisk,
-    ) -> Result<u64, ReplicationError> {
+    pub(super) async fn drain_or_skip_extent(&self, extent: ExtentId, source: Source) ->  Result<u64, ReplicationError> {
         match self.drain_extent(extent, source).await {
             Err(error @ (ReplicationError::Damaged(_) | ReplicationError::Unavailable { .. })) => {
-                log::warn!(%extent, disk = %source.disk, %error, "failed to move an extent off its disk");
+                log::warn!(%extent, %error, "failed to move an extent off its disk");
                 Ok(0)
             }
             result => result,
@@ -222,19 +223,14 @@ impl DiskRecovery {
 
     /// Moves an extent to another disk or queues it for fetching. Returns the number of bytes
     /// moved.
-    async fn drain_extent(
-        &self,
-        extent: ExtentId,
-        source: DrainingDisk,
-    ) -> Result<u64, ReplicationError> {
+    async fn drain_extent(&self, extent: ExtentId, source: Source) ->  Result<u64, ReplicationError> {
         let Some(record) = self.context.sealed_record(extent)? else {
             // This is the remnant of an upload that a crash interrupted. If the extent has a live
             // row, that row is already flagged as missing.
             self.context.segments.forget_unsealed(extent, LOCAL_SLOT).await?;
             return Ok(0);
         };
-        if source.is_out {
-            probe::sometimes("an extent on an offline disk is flagged as missing");
+        if source == Source::Offline { probe::sometimes("an extent on an offline disk is flagged as missing");
             if !is_planted(Mutation::LostDiskUnflagged) {
                 self.registrar.recheck_row(extent, record.routing.into()).await?;
             }
@@ -277,7 +273,7 @@ impl DiskRecovery {
 }
 
 /// Truncates `page` to the byte limit of one batch of moves.
-fn limit_batch(mut page: Vec<StoredExtent>) -> Vec<StoredExtent> {
+pub(super) fn limit_batch(mut page: Vec<StoredExtent>) -> Vec<StoredExtent> {
     let mut bytes = 0_u64;
     page.retain(|stored| {
         let is_within_limit = bytes < MOVE_BATCH_BYTES;

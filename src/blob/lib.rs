@@ -59,6 +59,7 @@ mod flow_control;
 mod handoff;
 mod hedging;
 mod lane;
+mod media_mover;
 mod peer_query;
 mod probe;
 mod read_ahead;

@@ -14,6 +14,7 @@ use quorate_base::types::{ByteCount, ExtentId, NodeId};
 use quorate_cluster::tables::{Coordinator, ExtentPusher, ReplicationError, RowKey};
 use quorate_store::{Disks, Family, StoreError};
 
+use super::media_mover::MediaMover;
 use super::compaction::{Compactor, node_used_percent};
 use super::context::BlobContext;
 use super::disk_recovery::DiskRecovery;
@@ -161,6 +162,7 @@ impl Blobs {
         }
         if context.segments.are_several() {
             workers.extend(DiskRecovery::new(context, registrar).workers());
+workers.extend(MediaMover::worker(context, registrar, *scrub_interval));
         }
         workers
     }

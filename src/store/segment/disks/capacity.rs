@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use super::Disks;
 use crate::error::StoreError;
 use crate::segment::headroom::WriteSource;
+use quorate_base::types::Medium;
 
 /// Repair writes may exceed the capacity by the capacity divided by this value.
 const REPAIR_OVERSHOOT_DIVISOR: u64 = 16;
@@ -71,7 +72,7 @@ impl Disks {
     /// [`StoreError::Stopped`] if no disk is online.
     pub fn check_headroom(&self, bytes: u64) -> Result<(), StoreError> {
         self.inner.limit.check(self.source)?;
-        self.choose_log(0, None)?.check_headroom(0)?;
+        self.choose_log(Medium::Regular.extent_id([0; 16]), 0, None)?.check_headroom(0)?;
         self.inner.limit.add(bytes);
         Ok(())
     }
@@ -92,8 +93,10 @@ impl Disks {
     /// last call.
     #[must_use]
     pub fn take_rejection(&self) -> Option<PathBuf> {
-        let mut rejections: Vec<PathBuf> = self
-            .online_logs()
+        let mut logs = self.online_logs();
+// A full fast disk does not make the node full, because the regular disks take its writes.
+logs.retain(|log| !self.has_both_media() || self.medium_of(log.disk()) == Medium::Regular);
+let mut rejections: Vec<PathBuf> = logs
             .iter()
             .filter_map(|log| log.inner.headroom.take_rejection())
             .collect();

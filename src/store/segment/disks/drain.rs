@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use super::discovery::{LABEL_FILE, PROBE_FILE, read_label, remove_segments};
 use super::roster::{self, Entry, Role};
 use super::slot::Slot;
-use super::write::{Route, placement_hash};
+use super::write::Route;
 use super::{DiskTopology, Disks};
 use crate::disk::{Create, Disk};
 use crate::error::StoreError;
@@ -168,7 +168,7 @@ impl Disks {
         record: Bytes,
     ) -> Result<bool, StoreError> {
         let key = FragmentKey { extent, fragment };
-        let to = self.for_repairs().choose_log(placement_hash(extent), None)?;
+        let to = self.for_repairs().choose_log(extent, found.length, None)?;
         to.check_headroom(0)?;
         let Some(guard) = self.begin_move(key, to) else { return Ok(false) };
         let mut next = 0;
@@ -189,6 +189,7 @@ impl Disks {
             return Ok(false);
         }
         guard.to.seal(extent, fragment, found.chunks, record).await?;
+self.note_sealed(key, guard.to.disk());
         Ok(true)
     }
 
@@ -201,13 +202,18 @@ impl Disks {
         Some(MoveGuard { disks: self, key, to })
     }
 
-    /// Counts the extents left on a draining disk by scanning the whole index. If none are left,
-    /// closes the disk's files. An empty disk that is retiring then becomes retired.
+    /// Counts the extents left on a draining disk. If none are left, closes the disk's files. An
+/// empty disk that is retiring then becomes retired.
     ///
     /// # Errors
     /// Returns an error if the metadata store fails.
     pub async fn settle(&self, disk: DiskId) -> Result<(), StoreError> {
-        let remaining = self.blocking(move |disks| disks.count_extents(disk)).await?;
+        let before = self.with_slot(disk, |slot| slot.extents_left).flatten().unwrap_or(u64::MAX);
+let remaining = match self.extents_on(disk) {
+// The stored total is an estimate, so it replaces the scan only while it keeps falling.
+Some(estimate) if (1..before).contains(&estimate) => estimate,
+_ => self.blocking(move |disks| disks.count_extents(disk)).await?,
+};
         let _roster_guard = self.inner.roster_lock.lock().await;
         let is_written_to = (self.inner.routes.lock().values())
             .any(|route| matches!(route, Route::To(to) if *to == disk));

@@ -27,6 +27,8 @@
 mod capacity;
 mod discovery;
 mod drain;
+mod media;
+mod misplaced;
 mod operations;
 mod read;
 mod roster;
@@ -34,7 +36,7 @@ mod slot;
 mod write;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
@@ -126,6 +128,8 @@ struct Inner {
     /// The free space of the disk that holds the metadata store.
     metadata_headroom: Arc<Headroom>,
     limit: CapacityLimit,
+/// The fast disks, if the node has any.
+media: OnceLock<media::Media>,
     /// Whether any node in the cluster is full.
     is_reclaim_urgent: AtomicBool,
     /// The age at which dead chunks are overwritten with zeros.
@@ -219,7 +223,7 @@ impl Disks {
             routes: Mutex::default(),
             reads: Mutex::default(),
             metadata_headroom,
-            limit: CapacityLimit::default(),
+            limit: CapacityLimit::default(), media: OnceLock::new(),
             is_reclaim_urgent: AtomicBool::new(false),
             zero_after: Mutex::default(),
             roster_lock: tokio::sync::Mutex::default(),

@@ -2,6 +2,7 @@
 //!
 //! Each disk receives extents in proportion to its free space. All disks therefore share the load
 //! and fill up at the same time, regardless of their size or when they were added.
+//! On a node with fast disks, this applies within the [medium](super::media) of the extent.
 
 use bytes::Bytes;
 
@@ -11,10 +12,13 @@ use crate::error::StoreError;
 use crate::meta::Batch;
 use crate::segment::{FragmentKey, SegmentLog, rejection_error, saturating_u64};
 use quorate_base::codec::Crc32c;
-use quorate_base::types::{DiskId, ExtentId};
+use quorate_base::types::{DiskId, ExtentId, Medium};
 
 /// Maximum number of extents that are being written concurrently.
 const ROUTES_MAX: usize = 16_384;
+
+/// The size that is assumed for a streamed extent, whose length is known only when it is sealed.
+const STREAMED_BYTES_MAX: u64 = 64 << 20;
 
 /// The destination of an extent's chunks, from its first chunk until its seal.
 #[derive(Clone)]
@@ -29,7 +33,7 @@ pub(super) enum Route {
 }
 
 /// Returns a stable, uniformly distributed hash of an extent id.
-pub(super) fn placement_hash(extent: ExtentId) -> u32 {
+fn placement_hash(extent: ExtentId) -> u32 {
     Crc32c::of(extent.as_bytes()).0
 }
 
@@ -83,7 +87,9 @@ impl Disks {
     ) -> Result<(), StoreError> {
         let key = FragmentKey { extent, fragment };
         let route = self.end_route(key).map_or_else(|| self.new_route(key), Ok)?;
-        let sealed = self.log_of(key, route)?.seal(extent, fragment, chunks, record).await;
+        let log = self.log_of(key, route)?;
+let sealed = log.seal(extent, fragment, chunks, record).await;
+self.note_sealed(key, log.disk());
         sealed.inspect_err(|error| self.trigger_probe(error))
     }
 
@@ -103,20 +109,25 @@ impl Disks {
             return Err(being_moved_error(key));
         }
         self.inner.limit.check(self.source)?;
-        self.inner.limit.add(chunks.iter().map(|(_, payload)| saturating_u64(payload.len())).sum());
+        let bytes = chunks.iter().map(|(_, payload)| saturating_u64(payload.len())).sum();
+self.inner.limit.add(bytes);
         if let DiskTopology::Single(log) = &self.inner.topology {
             return log.with_source(self.source).put_whole(extent, fragment, chunks, record).await;
         }
-        let first = self.choose_log(placement_hash(extent), None)?;
-        match first.put_whole(extent, fragment, chunks.clone(), record.clone()).await {
+        let first = self.choose_log(extent, bytes, None)?;
+        let written = first.put_whole(extent, fragment, chunks.clone(), record.clone()).await;
+self.note_sealed(key, first.disk());
+match written {
             // These errors are not caused by the disk, so another disk would not help.
             done @ (Ok(()) | Err(StoreError::Damaged { .. } | StoreError::Stopping)) => done,
             Err(error) => {
                 self.trigger_probe(&error);
                 let other = self
-                    .choose_log(placement_hash(extent), Some(first.disk()))
+                    .choose_log(extent, bytes, Some(first.disk()))
                     .map_err(|_| error)?;
-                other.put_whole(extent, fragment, chunks, record).await
+                other.put_whole(extent, fragment, chunks, record).await?;
+self.note_sealed(key, other.disk());
+Ok(())
             }
         }
     }
@@ -135,7 +146,8 @@ impl Disks {
             DiskTopology::Single(log) => return log.forget(extent, fragment, batch),
             DiskTopology::Multiple(shared_index) => shared_index,
         };
-        // Delete the extent from every disk, because it may move before the batch is written.
+        self.note_deleted(FragmentKey { extent, fragment }, batch);
+// Delete the extent from every disk, because it may move before the batch is written.
         let slots = self.inner.slots.read();
         for slot in slots.iter().filter(|slot| slot.entry.role != Role::Retired) {
             shared_index.evict(FragmentKey { extent, fragment }, slot.id, batch);
@@ -158,11 +170,9 @@ impl Disks {
         self.blocking(move |_| shared_index.delete_unsealed(FragmentKey { extent, fragment })).await
     }
 
-    /// Selects a log by `hash`, ignoring the disk `excluded`. If all disks are full, returns a log
-    /// that will reject the write as full.
-    pub(super) fn choose_log(
-        &self,
-        hash: u32,
+    /// Selects a log for up to `bytes` of `extent`, ignoring the disk `excluded`. If all disks are
+/// full, returns a log that will reject the write as full.
+pub(super) fn choose_log(&self, extent: ExtentId, bytes: u64,
         excluded: Option<DiskId>,
     ) -> Result<SegmentLog, StoreError> {
         if let DiskTopology::Single(log) = &self.inner.topology {
@@ -170,10 +180,11 @@ impl Disks {
         }
         let mut logs = self.writable_logs();
         logs.retain(|log| Some(log.disk()) != excluded);
+let logs = self.preferred_logs(logs, Medium::of(extent), bytes);
         let free_bytes: Vec<u64> =
             logs.iter().map(|log| log.inner.headroom.available(self.source)).collect();
         logs.into_iter()
-            .nth(weighted_index(&free_bytes, hash))
+            .nth(weighted_index(&free_bytes, placement_hash(extent)))
             .ok_or_else(|| self.no_usable_disk_error())
     }
 
@@ -191,8 +202,10 @@ impl Disks {
     }
 
     fn new_route(&self, key: FragmentKey) -> Result<Route, StoreError> {
-        Ok(match self.inner.limit.check(self.source) {
-            Ok(()) => Route::To(self.choose_log(placement_hash(key.extent), None)?.disk()),
+        // A streamed extent cannot change its disk, so all unfinished extents must fit on that disk.
+let bytes = saturating_u64(self.inner.routes.lock().len() + 1) * STREAMED_BYTES_MAX;
+Ok(match self.inner.limit.check(self.source) {
+            Ok(()) => Route::To(self.choose_log(key.extent, bytes, None)?.disk()),
             Err(error) => Route::Rejected(error),
         })
     }
