@@ -1,10 +1,12 @@
-//! The `quorate disk` command, which manages the disks of the node that receives the request.
+//! The `quorate disk` command, which manages the disks of the node that receives the request and
+//! shows the usage of the cluster.
 
 use std::time::Duration;
 
+use quorate_base::types::Medium;
 use clap::Subcommand;
 
-use quorate_admin::admin_api::{DiskChange, DiskInfo, DisksReport, endpoints};
+use quorate_admin::admin_api::{DiskChange, DiskOverview, MediumUsage, UsageReport, DiskInfo, DisksOverview, endpoints};
 use quorate_base::env::{Clock, OsClock};
 use quorate_node::config::parse_duration;
 use quorate_store::DiskCondition;
@@ -20,7 +22,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) enum DiskCommand {
     /// List the node's disks with their state and any recommended action
     List,
-    /// Move a disk's data to the node's other disks, or write off a lost disk
+/// Show the logical and raw bytes of the whole cluster, by medium and storage class
+Usage,
+/// Move a disk's data to the node's other disks, or write off a lost disk
     Retire {
         /// Directory or ID of the disk
         disk: String,
@@ -36,7 +40,7 @@ pub(super) enum DiskCommand {
     },
     /// Start using an empty disk mounted in place of a failed, missing or retired one
     Replace {
-        /// Directory of the new disk, as listed in node.disks
+        /// Directory of the new disk, as listed in node.disks or node.fast_disks
         folder: String,
         /// Wait until all data of the old disk has been restored
         #[arg(long)]
@@ -54,7 +58,8 @@ pub(super) async fn run(
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let (change, wait, timeout) = match command {
-        DiskCommand::List => {
+        DiskCommand::Usage => { return Report::formatted(output, &admin.get(endpoints::USAGE).await?, render_usage); }
+DiskCommand::List => {
             return Report::formatted(output, &admin.get(endpoints::DISKS).await?, render);
         }
         DiskCommand::Retire { disk, cancel: true, .. } => (DiskChange::Keep(disk), false, None),
@@ -68,7 +73,7 @@ pub(super) async fn run(
     let mut report = admin.call(endpoints::CHANGE_DISK, [], &change).await?;
     let clock = OsClock::new();
     let deadline = timeout.map(|timeout| clock.monotonic() + timeout);
-    while wait && report.disks.iter().any(|disk| disk.state == DiskCondition::Retiring) {
+    while wait && report.disks.iter().any(|disk| disk.info.state == DiskCondition::Retiring) {
         if deadline.is_some_and(|deadline| clock.monotonic() >= deadline) {
             return Ok(Report::formatted(output, &report, render)?.exit(Exit::Warn));
         }
@@ -78,30 +83,32 @@ pub(super) async fn run(
     Report::formatted(output, &report, render)
 }
 
-fn render(report: &DisksReport) -> String {
+fn render(report: &DisksOverview) -> String {
     let mut table =
-        Table::new(&["Directory", "State", ">Used", ">Free", ">Size", ">Extents left", "ID"]);
-    for disk in &report.disks {
+        Table::new(&["Directory", "State", ">Used", ">Free", ">Size", ">Extents left", "ID", "Medium", ">Read time"]);
+    for DiskOverview { info: disk, medium, slow, read_millis } in &report.disks {
         table.row([
             disk.folder.clone(),
-            disk.state.name().to_owned(),
+            format!("{}{}", disk.state.name(), if *slow { " (slow)" } else { "" }),
             or_dash(disk.held),
             or_dash(disk.free),
             or_dash(disk.total),
             or_dash(disk.extents_left),
-            or_dash(disk.id),
+            or_dash(disk.id), medium.to_string(), or_dash(read_millis.map(|millis| format!("{millis} ms"))),
         ]);
     }
-    let DisksReport { node, capacity, total, .. } = report;
+    let DisksOverview { node, capacity, total, .. } = report;
     let kind =
         if report.capacity_is_limit { "enforced as a limit" } else { "not enforced as a limit" };
     let excess_note = match capacity > total {
         true => format!(", and it exceeds the total disk size of {total}"),
         false => String::new(),
     };
-    let notes: String = report.disks.iter().map(describe_problem).collect();
+    let notes: String = report.disks.iter().map(|disk| describe_problem(&disk.info)).collect();
+let media = match report.disks.iter().any(|disk| disk.medium == Medium::Fast) {
+true => format!("\n{}", render_media(&report.media)), false => String::new(), };
     format!(
-        "Disks of {node}. The node's capacity of {capacity} is {kind}{excess_note}.\n{}{notes}",
+        "Disks of {node}. The node's capacity of {capacity} is {kind}{excess_note}.\n{}{media}{notes}",
         table.render()
     )
 }
@@ -111,4 +118,32 @@ fn describe_problem(disk: &DiskInfo) -> String {
     let problem = disk.reason.as_deref().unwrap_or(disk.state.name());
     let format_note = |next| format!("\n{}: {problem}\nNext: {next}\n", disk.folder);
     disk.next.as_ref().map(format_note).unwrap_or_default()
+}
+
+fn render_media(media: &[MediumUsage]) -> String {
+let mut table = Table::new(&["Medium", ">Disks", ">Used", ">Raw", ">Free", ">Size", ">Misplaced"]);
+for usage in media {
+table.row([usage.medium.to_string(), usage.disks.to_string(), usage.held.to_string(), usage.raw.to_string(), usage.free.to_string(), usage.total.to_string(),
+format!("{}{}", usage.misplaced, if usage.is_counting { " (counting)" } else { "" })]);
+}
+table.render()
+}
+
+fn render_usage(report: &UsageReport) -> String {
+let UsageReport { logical, raw, metadata, unreported, .. } = report;
+let mut text = format!("Logical: {logical}\nRaw: {raw}, including {metadata} of metadata\n");
+if !report.is_counted {
+text += "The logical bytes are a lower bound, because some buckets are not counted yet.\n";
+}
+if !unreported.is_empty() {
+text += &format!("The raw bytes omit these nodes: {}\n", unreported.join(", "));
+}
+if report.is_counted && unreported.is_empty() && logical.0 > 0 {
+text += &format!("Raw bytes per logical byte: {:.2}\n", raw.0 as f64 / logical.0 as f64);
+}
+let mut classes = Table::new(&["Class", "Medium", ">Logical"]);
+for usage in &report.classes {
+classes.row([usage.class.to_string(), usage.medium.to_string(), usage.logical.to_string()]);
+}
+format!("{text}\n{}\n{}", render_media(&report.media), classes.render())
 }

@@ -154,7 +154,7 @@ enum Command {
     /// List, add, remove, replace or rebuild nodes, or put them into maintenance
     #[command(subcommand)]
     Node(node::NodeCommand),
-    /// List, retire or replace the disks of one node (select it with --admin-url)
+    /// Show disk usage, or list, retire or replace the disks of one node (select it with --admin-url)
     #[command(subcommand)]
     Disk(disk::DiskCommand),
     /// Show the cluster layout, or stage and commit several membership changes together

@@ -82,7 +82,7 @@ fn update_metrics(disks: &[DiskDetails]) {
     }
 }
 
-fn set(gauges: &IntGaugeVec, labels: &[&str], value: u64) {
+pub(super) fn set(gauges: &IntGaugeVec, labels: &[&str], value: u64) {
     gauges.with_label_values(labels).set(i64::try_from(value).unwrap_or(i64::MAX));
 }
 

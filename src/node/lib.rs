@@ -25,6 +25,7 @@ mod full_disk_detector;
 mod imports;
 mod layout_overrides;
 mod listeners;
+mod media;
 mod memory;
 mod metrics;
 mod minio_admin;
@@ -51,6 +52,7 @@ mod vault;
 mod websites;
 mod workers;
 
+pub use media::MediaSettings;
 pub use preflight::preflight;
 pub use rejoin::EmptyDirectory;
 pub use serve::{ServeExtras, ServeOptions, serve, serve_with};

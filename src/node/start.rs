@@ -13,7 +13,7 @@ use quorate_base::ring::Capacity;
 use quorate_base::types::{ByteCount, Zone};
 use quorate_blob::{BlobRepairSettings, Blobs, ExtentWriteHook, InlineSpaceGuard};
 use quorate_catalog::{
-    BucketContents, Catalog, CatalogLimits, CatalogParts, CatalogWriteHook, ClassSettings,
+    BucketContents, Catalog, CatalogLimits, CatalogParts, CatalogWriteHook, ClassMedia, ClassSettings,
     GcSettings, StorageClasses,
 };
 use quorate_cluster::membership::{
@@ -37,6 +37,7 @@ use quorate_sync::bucket_replication::Replicator;
 use quorate_sync::events::WatchHub;
 use quorate_topology::{LayoutRow, Topology};
 
+use super::media::MediaSettings;
 use super::peers::GossipPeerView;
 use super::rpc_dispatcher::RpcDispatcher;
 use super::sizes;
@@ -162,6 +163,9 @@ pub struct StoredState {
     /// Key material like [`NodeSettings::secret`], but derived from the previous cluster secret. It
     /// is set only during a rotation.
     pub(super) previous_secret: Option<[u8; 32]>,
+/// The settings for media, which the exported [`NodeSettings`] cannot hold.
+#[doc(hidden)]
+pub media: MediaSettings,
 }
 
 impl StoredState {
@@ -213,7 +217,7 @@ impl StoredState {
             site: context,
             holder,
             memory: membership_state,
-            previous_secret: None,
+            previous_secret: None, media: MediaSettings::default(),
         })
     }
 }
@@ -294,6 +298,7 @@ impl Node {
         gossip: Arc<dyn Gossip>,
     ) -> Result<Arc<Self>, StartError> {
         let storage = LocalStorage::open(&settings, &stored_state).await?;
+gossip.publish(ClassMedia::FACT, stored_state.media.classes.to_string());
         let StoredState { seams: environment, identity, holder, memory: membership_state, .. } =
             stored_state;
         let peers = GossipPeerView::follow(
@@ -473,6 +478,7 @@ impl LocalStorage {
         let (meta, tasks) = (Arc::clone(&environment.meta), Arc::clone(&environment.tasks));
         let rows = Rows::start(meta, tasks, CommitLimits::default());
         let segments = open_segments(settings, environment, identity).await?;
+segments.set_fast_directories(&stored_state.media.fast_disks, identity.boot.into());
         let local_status = LocalStatus::open(&rows, context, identity.folder(), holder).await?;
         let mut secrets = SecretBox::new(&settings.secret).map_err(|_| StartError::Secrets)?;
         if let Some(previous) = &stored_state.previous_secret {
@@ -514,7 +520,7 @@ fn replication_factor_range(
     registry: Registry,
 ) -> Box<dyn Fn() -> ReplicationFactorRange + Send + Sync> {
     Box::new(move || {
-        let smallest_live = registry.buckets().iter().map(|bucket| usize::from(bucket.n)).min();
+        let smallest_live = registry.smallest_replication_factor().map(usize::from);
         let unknown = registry.unready().map(|_| 1);
         let largest_ever = registry.copies_ever().into_iter().map(usize::from).max();
         ReplicationFactorRange {

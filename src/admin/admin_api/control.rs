@@ -16,7 +16,7 @@ use super::api::{
     SetKeyRequest,
 };
 use super::charts::{PartitionsReport, TrafficReport};
-use super::disks::{DiskChange, DisksReport};
+use super::disks::{DiskChange, DisksOverview, DisksReport};
 use super::encryption::{
     EncryptionChange, EncryptionReport, KeyUsageQuery, KeyUsageReport, RetireReport, RetireRequest,
     RewrapReport, RewrapRequest,
@@ -149,6 +149,10 @@ pub trait ClusterControl: Send + Sync + 'static {
 
     /// Applies `change`, if given, and returns this node's disks.
     async fn disks(&self, change: Option<DiskChange>) -> Result<DisksReport, AdminError>;
+
+/// Adds the media and the read times to `report`.
+#[doc(hidden)]
+fn describe_disks(&self, report: DisksReport) -> DisksOverview { report.into() }
 
     /// Returns the state of this node's background workers.
     fn workers(&self) -> WorkersReport;

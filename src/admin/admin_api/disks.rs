@@ -1,8 +1,9 @@
-//! API types for the disks of the node that receives the request.
+//! API types for the disks of the node that receives the request, and for the cluster's usage.
 
 use serde::{Deserialize, Serialize};
 
-use quorate_base::types::{ByteCount, DiskId};
+use quorate_base::types::{ByteCount, DiskId, Medium};
+use quorate_registry::settings::StorageClass;
 use quorate_store::DiskCondition;
 
 /// The body of `POST /v1/disks`.
@@ -55,4 +56,115 @@ pub struct DiskInfo {
     /// The number of extents that must still be moved to other disks; `null` until they have been
     /// counted.
     pub extents_left: Option<u64>,
+}
+
+/// The disks of one node, with their media and read times.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DisksOverview {
+    /// The node name.
+    pub node: String,
+    /// The node's capacity.
+    pub capacity: ByteCount,
+    /// Whether the node rejects new data once it reaches its capacity.
+    pub capacity_is_limit: bool,
+    /// The total size of the disks that accept new data.
+    pub total: ByteCount,
+    /// The node's disks and any configured directories that contain no disk, sorted by directory.
+    pub disks: Vec<DiskOverview>,
+    /// The usage of each medium on this node.
+    #[serde(default)]
+    pub media: Vec<MediumUsage>,
+}
+
+/// One disk of a node, with its medium and read time.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskOverview {
+    /// The disk's state and usage.
+    #[serde(flatten)]
+    pub info: DiskInfo,
+    /// The configured kind of the disk.
+    #[serde(default)]
+    pub medium: Medium,
+    /// Whether reads from the disk persistently take too long, which suggests a hardware fault.
+    #[serde(default)]
+    pub slow: bool,
+    /// The mean duration of recent reads in milliseconds; `null` if there were none.
+    #[serde(default)]
+    pub read_millis: Option<u64>,
+}
+
+impl From<DisksReport> for DisksOverview {
+    fn from(DisksReport { node, capacity, capacity_is_limit, total, disks }: DisksReport) -> Self {
+        let plain = |info| DiskOverview { info, medium: Medium::Regular, slow: false, read_millis: None };
+        let disks = disks.into_iter().map(plain).collect();
+        Self { node, capacity, capacity_is_limit, total, disks, media: Vec::new() }
+    }
+}
+
+/// The usage of all disks of one medium, on one node or in the cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MediumUsage {
+    /// The medium.
+    pub medium: Medium,
+    /// The number of disks in service.
+    pub disks: u64,
+    /// The total size of those disks.
+    pub total: ByteCount,
+    /// The free space on those disks.
+    pub free: ByteCount,
+    /// The size of the segment files, including deleted data that awaits compaction.
+    pub raw: ByteCount,
+    /// The total size of the stored replicas and fragments.
+    pub held: ByteCount,
+    /// The size of the replicas and fragments that belong on this medium but are on the other one.
+    pub misplaced: ByteCount,
+    /// Whether a node is still counting, so that `misplaced` may be inaccurate.
+    pub is_counting: bool,
+}
+
+impl MediumUsage {
+    /// Adds the disks and amounts of `other`.
+    pub fn absorb(&mut self, other: &Self) {
+        for (sum, amount) in [
+            (&mut self.disks, other.disks),
+            (&mut self.total.0, other.total.0),
+            (&mut self.free.0, other.free.0),
+            (&mut self.raw.0, other.raw.0),
+            (&mut self.held.0, other.held.0),
+            (&mut self.misplaced.0, other.misplaced.0),
+        ] {
+            *sum = sum.saturating_add(amount);
+        }
+        self.is_counting |= other.is_counting;
+    }
+}
+
+/// The usage of one storage class.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClassUsage {
+    /// The storage class.
+    pub class: StorageClass,
+    /// The medium that receives the new objects of the class.
+    pub medium: Medium,
+    /// The total size of the objects and versions in the class.
+    pub logical: ByteCount,
+}
+
+/// The logical and raw bytes of the cluster. Raw amounts can be ten seconds old.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UsageReport {
+    /// The total size of all objects, versions, values and uploaded parts, as clients wrote them.
+    pub logical: ByteCount,
+    /// Whether all buckets were counted. Otherwise the logical amounts are lower bounds.
+    pub is_counted: bool,
+    /// The space that all nodes use for segment files and metadata.
+    pub raw: ByteCount,
+    /// The part of `raw` that the metadata stores use. It includes values and inline objects.
+    pub metadata: ByteCount,
+    /// The members that the raw amounts omit, because they are down or run an earlier release.
+    pub unreported: Vec<String>,
+    /// The usage of each medium.
+    pub media: Vec<MediumUsage>,
+    /// The storage classes that hold data or use fast disks.
+    pub classes: Vec<ClassUsage>,
 }

@@ -28,7 +28,7 @@ use super::api::{
 };
 use super::bucket_owner::{OwnerReport, SetOwnerRequest};
 use super::charts::TrafficReport;
-use super::disks::{DiskChange, DisksReport};
+use super::disks::{DiskChange, UsageReport, DisksOverview};
 use super::encryption::{
     EncryptionChange, EncryptionReport, KeyUsageQuery, KeyUsageReport, RetireReport, RetireRequest,
     RewrapReport, RewrapRequest,
@@ -100,9 +100,11 @@ endpoints! {
         /// List the background workers of this node.
         WORKERS: GET "/v1/workers", () => OK WorkersReport;
         /// List the disks of this node.
-        DISKS: GET "/v1/disks", () => OK DisksReport;
+        DISKS: GET "/v1/disks", () => OK DisksOverview;
         /// Retire or replace a disk of this node, or cancel a retirement.
-        CHANGE_DISK: POST "/v1/disks", Body<DiskChange> => OK DisksReport;
+        CHANGE_DISK: POST "/v1/disks", Body<DiskChange> => OK DisksOverview;
+        /// Get the logical and raw bytes of the cluster, by medium and storage class.
+        USAGE: GET "/v1/usage", () => OK UsageReport;
     }
 
     "export" {

@@ -14,7 +14,7 @@ use crate::secrets::Secrets;
 use crate::start::Node;
 use quorate_admin::admin_api::{
     AdminError, BucketInfo, BytesReport, ClusterControl, ClusterStatus, CreateBucketRequest,
-    CreateKeyRequest, DiskChange, DisksReport, EncryptionChange, EncryptionReport, ErrorKind,
+    CreateKeyRequest, DiskChange, DisksOverview, DisksReport, EncryptionChange, EncryptionReport, ErrorKind,
     GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, IamImportReport,
     IamImportRequest, InitReport, InitRequest, KeyCreated, KeyInfo, KeyUsageQuery, KeyUsageReport,
     LayoutChange, LocateQuery, Location, OPERATOR_OWNER_ID, PartitionsReport, RepairReport,
@@ -39,7 +39,7 @@ use quorate_topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Tran
 
 use super::history::format_timestamp;
 use super::limits::updated_quota;
-use super::owners::{OwnerResources, with_secret};
+use super::owners::with_secret;
 use super::traffic::TrafficHistory;
 
 /// Maximum time after startup for which a node reports itself unready because it cannot vote yet.
@@ -91,24 +91,7 @@ impl AdminBackend {
         })
     }
 
-    fn owner_resources(&self) -> OwnerResources {
-        let mut all = OwnerResources::default();
-        for credential in self.node.registry().credentials() {
-            if let Some((_, quota)) = self.node.registry().quota_of(&credential.owner) {
-                all.quotas.insert(credential.owner.clone(), quota);
-            }
-        }
-        for bucket in self.node.registry().buckets() {
-            let owned = all.buckets.entry(bucket.owner.clone()).or_default();
-            owned.push(bucket.name.to_string());
-            for grant in self.grants(&bucket) {
-                all.grants.entry(OwnerId(grant.owner_id.clone())).or_default().push(grant);
-            }
-        }
-        all
-    }
-
-    fn grants(&self, bucket: &BucketRecord) -> Vec<GrantInfo> {
+pub(super)    fn grants(&self, bucket: &BucketRecord) -> Vec<GrantInfo> {
         let grants = bucket.settings.grants.iter();
         grants
             .map(|(owner, rights)| {
@@ -315,6 +298,8 @@ impl ClusterControl for AdminBackend {
     async fn disks(&self, change: Option<DiskChange>) -> Result<DisksReport, AdminError> {
         self.node.change_disks(change).await
     }
+
+fn describe_disks(&self, report: DisksReport) -> DisksOverview { self.node.describe_disks(report) }
 
     async fn nodes(
         &self,

@@ -6,6 +6,8 @@ use quorate_admin::admin_api::{GrantInfo, KeyCreated, KeyInfo};
 use quorate_registry::settings::Quota;
 use quorate_registry::{Credential, OwnerId};
 
+use super::control::AdminBackend;
+
 /// The buckets, grants and quota of each bucket owner.
 #[derive(Default)]
 pub(super) struct OwnerResources {
@@ -37,4 +39,24 @@ pub(super) fn with_secret(credential: &Credential) -> KeyCreated {
         owner_id: credential.owner.0.clone(),
         name: credential.name.clone(),
     }
+}
+
+impl AdminBackend {
+pub(super)    fn owner_resources(&self) -> OwnerResources {
+        let mut all = OwnerResources::default();
+        for credential in self.node.registry().credentials() {
+            if let Some((_, quota)) = self.node.registry().quota_of(&credential.owner) {
+                all.quotas.insert(credential.owner.clone(), quota);
+            }
+        }
+        for bucket in self.node.registry().buckets() {
+            let owned = all.buckets.entry(bucket.owner.clone()).or_default();
+            owned.push(bucket.name.to_string());
+            for grant in self.grants(&bucket) {
+                all.grants.entry(OwnerId(grant.owner_id.clone())).or_default().push(grant);
+            }
+        }
+        all
+    }
+
 }

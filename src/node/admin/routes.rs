@@ -1,12 +1,12 @@
 //! The handlers of the admin endpoints that need more of the node than `ClusterControl` offers.
 
-use quorate_admin::admin_api::Routes;
+use quorate_admin::admin_api::{Routes, endpoints};
 
 use super::control::AdminBackend;
 
 /// Returns the handlers that receive the [`AdminBackend`] itself. Add one with [`Routes::serve`].
 pub(crate) fn handlers() -> Routes<AdminBackend> {
-    Routes::<AdminBackend>::default()
+    Routes::<AdminBackend>::default().serve(endpoints::USAGE, async |call| Ok(call.control.node.usage_report().await))
 }
 
 #[cfg(test)]

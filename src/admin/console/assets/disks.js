@@ -10,7 +10,10 @@ import { actions, advice, badge, bar, button, card, heading, note, sentence, tab
 
 /**
  * @typedef {{ folder: string, id: ?string, state: string, reason: ?string, next: ?string, total: ?number, free: ?number,
- *   held: ?number, extents_left: ?number }} Disk
+ *   held: ?number, extents_left: ?number, medium: string, slow: boolean, read_millis: ?number }} Disk
+ * @typedef {{ medium: string, disks: number, total: number, free: number, raw: number, misplaced: number, is_counting: boolean }} MediumUsage
+ * @typedef {{ class: string, medium: string, logical: number }} ClassUsage
+ * @typedef {{ logical: number, is_counted: boolean, raw: number, metadata: number, unreported: string[], media: MediumUsage[], classes: ClassUsage[] }} Usage
  * @typedef {{ name: string, zone: string, liveness: string, disk: string, capacity: number, used: ?number, free: ?number }} Member
  * @typedef {{ code: string, level: keyof HEALTH, summary: string, next: string }} Finding
  * @typedef {{ label: string, states: string[], request: string, text: string, line: (folder: string) => string }} Change
@@ -46,13 +49,15 @@ function disksCard({ node, capacity, capacity_is_limit: isLimit, disks }, change
   /** @type {{ title?: string, kind?: string, cell: (disk: Disk) => unknown }[]} */
   const columns = [
     { title: 'Directory', kind: 'name prose', cell: (it) => [it.folder, it.id && h('code.below', null, it.id.slice(0, 8))] },
-    { title: 'State', cell: (it) => [badge(it.state === 'tables' ? 'metadata' : it.state, TONES[it.state]), it.state === 'retiring' && it.extents_left != null && ` ${counted(it.extents_left, 'extent')} left`] },
+    { title: 'State', cell: (it) => [badge(it.state === 'tables' ? 'metadata' : it.state, TONES[it.state]), it.slow && ' ', it.slow && badge('slow reads', 'warn'), it.state === 'retiring' && it.extents_left != null && ` ${counted(it.extents_left, 'extent')} left`] },
+    { title: 'Medium', cell: (it) => (it.state === 'tables' ? NONE : it.medium) },
     { title: 'File system', cell: (it) => (it.total && it.free != null ? meter(it.total - it.free, it.total, `Usage of ${it.folder}`) : NONE) },
     { title: 'Object data', kind: 'number', cell: (it) => bytes(it.held) },
+    { title: 'Read time', kind: 'number wide-only', cell: (it) => (it.read_millis == null ? NONE : `${it.read_millis} ms`) },
     { kind: 'offers', cell: offers },
   ];
   return card(`Disks of ${node}`, { line: 'quorate disk list' }, table('Disks', columns, disks),
-    disks.filter((it) => it.next).map((it) => h('div.notice', { class: TONES[it.state] ?? 'info' }, h('p', null, `${it.folder}: ${it.reason ?? it.state}`), advice(it.next))),
+    disks.filter((it) => it.next).map((it) => h('div.notice', { class: it.slow ? 'warn' : TONES[it.state] ?? 'info' }, h('p', null, `${it.folder}: ${it.reason ?? it.state}`), advice(it.next))),
     note(`The node's capacity of ${bytes(capacity)} is ${isLimit ? '' : 'not '}enforced as a limit.`));
 }
 
@@ -72,13 +77,40 @@ function nodesCard({ nodes, health }) {
     table('Storage by node', columns, nodes.filter((it) => it.capacity)), note('To list or change the disks of another node, open the console on that node.'));
 }
 
+/** @param {Usage} usage */
+function usageCard({ logical, is_counted: isCounted, raw, metadata, unreported, media, classes }) {
+  /** @type {{ title: string, kind?: string, cell: (usage: MediumUsage) => unknown }[]} */
+  const mediumColumns = [
+    { title: 'Medium', kind: 'name', cell: (it) => it.medium },
+    { title: 'Disks', kind: 'number wide-only', cell: (it) => String(it.disks) },
+    { title: 'File systems', cell: (it) => (it.total ? meter(it.total - it.free, it.total, `Usage of the ${it.medium} disks`) : NONE) },
+    { title: 'Raw', kind: 'number', cell: (it) => bytes(it.raw) },
+    { title: 'Misplaced', kind: 'number', cell: (it) => `${bytes(it.misplaced)}${it.is_counting ? ' (counting)' : ''}` },
+  ];
+  /** @type {{ title: string, kind?: string, cell: (usage: ClassUsage) => unknown }[]} */
+  const classColumns = [
+    { title: 'Storage class', kind: 'name', cell: (it) => it.class },
+    { title: 'Medium', cell: (it) => it.medium },
+    { title: 'Logical', kind: 'number', cell: (it) => bytes(it.logical) },
+  ];
+  const ratio = isCounted && !unreported.length && logical ? ` That is ${(raw / logical).toFixed(2)} raw bytes per logical byte.` : '';
+  const omitted = unreported.length ? ` The raw bytes omit ${unreported.join(', ')}.` : '';
+  return card('Cluster usage', { line: 'quorate disk usage' },
+    table('Usage by medium', mediumColumns, media.filter((it) => it.disks || it.raw || it.misplaced)),
+    classes.length > 0 && table('Usage by storage class', classColumns, classes),
+    note(`Clients have stored ${isCounted ? '' : 'at least '}${bytes(logical)}. The nodes use ${bytes(raw)}, including ${bytes(metadata)} of metadata.${ratio}${omitted}`));
+}
+
 /** @param {any} page */
 export async function show(page) {
   const content = h('div.stack');
-  fill(page.root, heading('Disks'), content);
+  const usage = h('div.stack');
+  fill(page.root, heading('Disks'), h('div.stack', null, content, usage));
   /** @type {() => unknown} */
   const refresh = await page.every(2000, async () => {
     const [report, status] = await Promise.all([admin('GET', 'disks'), lastStatus()]);
     update(content, disksCard(report, () => refresh()), nodesCard(status));
   });
+  // The usage queries every node, so it is refreshed less often.
+  await page.every(30000, async () => update(usage, usageCard(await admin('GET', 'usage'))));
 }

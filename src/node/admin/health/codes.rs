@@ -134,6 +134,16 @@ health_codes! {
             deletions.",
         action: "Free space on the disk, add a disk to `node.disks`, or delete objects and their old \
             versions. By default, space is reclaimed 60 to 90 seconds after a deletion.";
+    DiskMediumFull = "DISK_MEDIUM_FULL", Warning,
+        meaning: "The fast or the regular disks of a node lack space, so some of their data is on \
+            the other kind of disk. The data moves back once there is space.",
+        action: "Add a disk of that kind, delete objects, or move objects to a storage class on the \
+            other medium. `quorate disk usage` shows the amounts.";
+    DiskMediumMissing = "DISK_MEDIUM_MISSING", Warning,
+        meaning: "A storage class uses fast or regular disks, but a storage node has no such disk in \
+            service. The node stores that data on its other disks.",
+        action: "Replace the failed disk, or add a disk to `node.fast_disks` or `node.disks` and \
+            restart the node.";
     DiskMissing = "DISK_MISSING", Warning,
         meaning: "A node did not find one of its data disks at startup. The node restores that \
             disk's data from other replicas onto its remaining disks.",

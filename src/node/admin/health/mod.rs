@@ -9,6 +9,7 @@ pub(crate) mod availability;
 pub(crate) mod codes;
 pub(crate) mod disks;
 pub(super) mod healing;
+mod media;
 pub(super) mod node_checks;
 mod objects;
 mod placements;

@@ -1,0 +1,152 @@
+//! The media of this node: their settings, and the publication of their usage through gossip and
+//! metrics.
+
+use std::sync::{Arc, LazyLock, Weak};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use prometheus::IntGaugeVec;
+use serde::{Deserialize, Serialize};
+
+use quorate_admin::admin_api::MediumUsage;
+use quorate_base::env::metrics::gauges;
+use quorate_base::env::{NextStep, Step, Worker};
+use quorate_base::types::{ByteCount, Medium};
+use quorate_catalog::ClassMedia;
+use quorate_cluster::membership::{Liveness, PeerState};
+use quorate_store::DiskCondition;
+
+use super::config::Extensions;
+use super::disks::{normalized_path, set};
+use super::start::Node;
+
+/// The gossip key of a node's [`PublishedMedia`].
+const MEDIA_FACT: &str = "media";
+
+/// The interval at which the cluster's usage is counted for the metrics.
+const COUNT_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The interval at which a node checks whether it has become responsible for that count.
+const STANDBY_INTERVAL: Duration = Duration::from_secs(30);
+
+static MEDIUM_BYTES: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+    let help = "Space on this node's disks of each medium (fast or regular), in bytes. The kind label \
+        is total, free, held (live extent data), or misplaced (data that belongs on this medium but \
+        is stored on the other one).";
+    gauges("quorate_disk_medium_bytes", help, &["medium", "kind"])
+});
+
+static CLUSTER_BYTES: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+    let help = "Data in the whole cluster, in bytes. The kind label is logical (as clients wrote it) \
+        or raw (on disk, with redundancy and metadata). One node reports it every five minutes.";
+    gauges("quorate_disk_cluster_bytes", help, &["kind"])
+});
+
+/// The media of a node's disks and storage classes.
+#[derive(Clone, Debug, Default)]
+pub struct MediaSettings {
+    /// The entries of [`NodeSettings::disks`](crate::NodeSettings::disks) that are fast disks.
+    pub fast_disks: Vec<String>,
+    /// The medium of each storage class that sets one.
+    pub classes: ClassMedia,
+}
+
+impl MediaSettings {
+    pub(super) fn of(extensions: &Extensions) -> Self {
+        let fast_disks = extensions.node.fast_disks.iter().map(|disk| normalized_path(disk)).collect();
+        Self { fast_disks, classes: extensions.classes.clone() }
+    }
+}
+
+/// The usage that a node gossips, as JSON.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PublishedMedia {
+    pub(crate) media: [MediumUsage; Medium::ALL.len()],
+    /// The size of the metadata store, in bytes.
+    pub(crate) metadata: u64,
+    /// The media that lack the space to take back their misplaced extents.
+    pub(crate) full: Vec<Medium>,
+}
+
+impl PublishedMedia {
+    /// Returns the usage of `peer`, or `None` if the peer is starting or runs an earlier release.
+    pub(crate) fn of(peer: &PeerState) -> Option<Self> {
+        serde_json::from_str(peer.facts.get(MEDIA_FACT)?).ok()
+    }
+}
+
+impl Node {
+    /// Returns the usage of each medium on this node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn media_usage(&self) -> [MediumUsage; Medium::ALL.len()] {
+        let disks = self.blobs.segments();
+        let mut media = Medium::ALL.map(|medium| MediumUsage {
+            medium,
+            misplaced: ByteCount(disks.misplaced_bytes(medium)),
+            is_counting: disks.is_counting_misplaced(),
+            ..MediumUsage::default()
+        });
+        for disk in disks.facts() {
+            let stats = disk.figures.unwrap_or_default();
+            let is_in_service = matches!(disk.condition, DiskCondition::Ok | DiskCondition::Full);
+            let space = disk.space.filter(|_| is_in_service);
+            media[disks.medium_in(&disk.folder) as usize].absorb(&MediumUsage {
+                disks: u64::from(is_in_service),
+                total: ByteCount(space.map_or(0, |space| space.total)),
+                free: ByteCount(space.map_or(0, |space| space.free)),
+                raw: ByteCount(stats.bytes),
+                held: ByteCount(stats.live_bytes),
+                ..MediumUsage::default()
+            });
+        }
+        media
+    }
+
+    /// Publishes the usage of the media. `metadata` is the size of the metadata store in bytes.
+    pub(super) fn publish_media(&self, metadata: u64) {
+        let (media, mut full) = (self.media_usage(), Vec::new());
+        for MediumUsage { medium, total, free, held, misplaced, .. } in media {
+            for (kind, bytes) in [("total", total), ("free", free), ("held", held), ("misplaced", misplaced)] {
+                set(&MEDIUM_BYTES, &[medium.name(), kind], bytes.0);
+            }
+            let next_move = misplaced.0.min(quorate_blob::EXTENT_BYTES_MAX);
+            if next_move > 0 && !self.blobs.segments().has_room_on(medium, next_move) {
+                full.push(medium);
+            }
+        }
+        if let Ok(json) = serde_json::to_string(&PublishedMedia { media, metadata, full }) {
+            self.membership.gossip().publish(MEDIA_FACT, json);
+        }
+    }
+
+    /// Returns the worker that exports the logical and raw bytes of the cluster.
+    pub(super) fn usage_exporter(self: &Arc<Self>) -> Worker {
+        let step: Step<Weak<Self>> = |node| {
+            async move { Some(NextStep::after(node.upgrade()?.export_usage().await)) }.boxed()
+        };
+        Worker::new("usage metrics", NextStep::after(STANDBY_INTERVAL), Arc::downgrade(self), step)
+    }
+
+    /// Updates the metrics if this node is the first live member. Returns the pause that follows.
+    async fn export_usage(&self) -> Duration {
+        let Some(layout) = self.membership.holder().current() else { return STANDBY_INTERVAL };
+        let can_export = |peer: &PeerState| {
+            peer.liveness == Liveness::Up && layout.member(peer.node).is_some() && peer.facts.contains_key(MEDIA_FACT)
+        };
+        let first = self.peers().into_iter().filter(can_export).map(|peer| peer.node).min();
+        if first != Some(self.coordinator.context().node) {
+            CLUSTER_BYTES.reset();
+            return STANDBY_INTERVAL;
+        }
+        let report = self.usage_report().await;
+        CLUSTER_BYTES.reset();
+        if report.unreported.is_empty() {
+            set(&CLUSTER_BYTES, &["raw"], report.raw.0);
+        }
+        if report.is_counted {
+            set(&CLUSTER_BYTES, &["logical"], report.logical.0);
+        }
+        COUNT_INTERVAL
+    }
+}
