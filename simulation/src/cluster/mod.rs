@@ -21,7 +21,7 @@ use quorate_catalog::{CatalogLimits, ClassSettings, GcSettings, RedundancyScheme
 use quorate_cluster::membership::{FormerMember, Identity, Liveness, LivenessMarkerStore};
 use quorate_cluster::tables::{HintLimits, RepairSettings, Timeouts};
 use quorate_network::net::{FrameMetadata, Transport};
-use quorate_node::{Node, NodeEnvironment, NodeSettings, StartError, StoredState};
+use quorate_node::{MediaSettings, Node, NodeEnvironment, NodeSettings, StartError, StoredState};
 use quorate_registry::settings::StorageClass;
 use quorate_store::{Disk, Family};
 use serde::{Deserialize, Serialize};
@@ -169,6 +169,8 @@ pub struct Cluster {
     crashed_nodes: Mutex<Vec<Arc<Node>>>,
     started: StartCallback,
     member_tracker: MemberTracker,
+/// The settings for media with which each node starts.
+media: Mutex<BTreeMap<NodeId, MediaSettings>>,
 }
 
 impl Cluster {
@@ -196,7 +198,7 @@ impl Cluster {
             coverage: Coverage::default(),
             crashed_nodes: Mutex::default(),
             started,
-            member_tracker: MemberTracker::default(),
+            member_tracker: MemberTracker::default(), media: Mutex::default(),
         });
         cluster.listen();
         Ok(cluster)
@@ -316,7 +318,8 @@ impl Cluster {
         for (peer, address) in self.world.network().addresses() {
             sim.transport.learn(peer, address);
         }
-        let stored_state = StoredState::lay(dependencies).await?;
+        let mut stored_state = StoredState::lay(dependencies).await?;
+stored_state.media = self.media.lock().get(&sim.node).cloned().unwrap_or_default();
         sim.transport.link_facts(Arc::clone(&stored_state.site) as Arc<dyn FrameMetadata>);
         let scheme = self.options.code.map(RedundancyScheme::Coded);
         let class = scheme.map(|scheme| (StorageClass::Standard, scheme));

@@ -6,6 +6,7 @@ mod fetches;
 mod jobs;
 mod reads;
 mod segments;
+mod media;
 mod whole_cluster;
 mod widening;
 

@@ -88,7 +88,7 @@ impl Run {
         self.check_revoked_keys().await
     }
 
-    fn keys(&self) -> BTreeSet<String> {
+    pub(super) fn keys(&self) -> BTreeSet<String> {
         self.ledger
             .borrow()
             .writes
