@@ -86,7 +86,10 @@ type DrainPasses = BTreeMap<DrainingDisk, DrainPass>;
 
 /// The state of the disk that an extent leaves.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source { Online, Offline }
+pub(super) enum Source {
+    Online,
+    Offline,
+}
 
 /// The worker state for detecting failed disks and draining offline or retiring disks.
 #[derive(Clone)]
@@ -197,7 +200,7 @@ impl DiskRecovery {
             return Ok(POLL_INTERVAL);
         };
         let state = if source.is_out { Source::Offline } else { Source::Online };
-let moved =
+        let moved =
             join_all(page.iter().map(|stored| self.drain_or_skip_extent(stored.extent, state)))
                 .await;
         let bytes = moved.into_iter().sum::<Result<u64, _>>()?;
@@ -211,7 +214,11 @@ let moved =
 
     /// Calls [`Self::drain_extent`] and ignores errors that affect only this extent, so that they
     /// do not block the other extents.
-    pub(super) async fn drain_or_skip_extent(&self, extent: ExtentId, source: Source) ->  Result<u64, ReplicationError> {
+    pub(super) async fn drain_or_skip_extent(
+        &self,
+        extent: ExtentId,
+        source: Source,
+    ) -> Result<u64, ReplicationError> {
         match self.drain_extent(extent, source).await {
             Err(error @ (ReplicationError::Damaged(_) | ReplicationError::Unavailable { .. })) => {
                 log::warn!(%extent, %error, "failed to move an extent off its disk");
@@ -223,14 +230,19 @@ let moved =
 
     /// Moves an extent to another disk or queues it for fetching. Returns the number of bytes
     /// moved.
-    async fn drain_extent(&self, extent: ExtentId, source: Source) ->  Result<u64, ReplicationError> {
+    async fn drain_extent(
+        &self,
+        extent: ExtentId,
+        source: Source,
+    ) -> Result<u64, ReplicationError> {
         let Some(record) = self.context.sealed_record(extent)? else {
             // This is the remnant of an upload that a crash interrupted. If the extent has a live
             // row, that row is already flagged as missing.
             self.context.segments.forget_unsealed(extent, LOCAL_SLOT).await?;
             return Ok(0);
         };
-        if source == Source::Offline { probe::sometimes("an extent on an offline disk is flagged as missing");
+        if source == Source::Offline {
+            probe::sometimes("an extent on an offline disk is flagged as missing");
             if !is_planted(Mutation::LostDiskUnflagged) {
                 self.registrar.recheck_row(extent, record.routing.into()).await?;
             }

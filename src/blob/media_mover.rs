@@ -21,7 +21,9 @@ use quorate_cluster::tables::ReplicationError;
 use quorate_store::StoredExtent;
 
 use super::context::BlobContext;
-use super::disk_recovery::{DiskRecovery, MOVE_BATCH_BYTES, MOVE_BATCH_EXTENTS, Source, limit_batch};
+use super::disk_recovery::{
+    DiskRecovery, MOVE_BATCH_BYTES, MOVE_BATCH_EXTENTS, Source, limit_batch,
+};
 use super::extent::LOCAL_SLOT;
 use super::registrar::ExtentRegistrar;
 
@@ -75,7 +77,11 @@ pub(super) struct MediaMover {
 
 impl MediaMover {
     /// Returns the worker, or `None` if the node has only one kind of disk.
-    pub(super) fn worker(context: &Arc<BlobContext>, registrar: &ExtentRegistrar, survey_interval: Duration) -> Option<Worker> {
+    pub(super) fn worker(
+        context: &Arc<BlobContext>,
+        registrar: &ExtentRegistrar,
+        survey_interval: Duration,
+    ) -> Option<Worker> {
         let mover = Self {
             context: Arc::clone(context),
             recovery: DiskRecovery::new(context, registrar),
@@ -84,7 +90,10 @@ impl MediaMover {
             eviction: Pass::default(),
         };
         let step: Step<Self> = |mover| mover.step().map(Some).boxed();
-        context.segments.has_both_media().then(|| Worker::new("media mover", NextStep::now(), mover, step))
+        context
+            .segments
+            .has_both_media()
+            .then(|| Worker::new("media mover", NextStep::now(), mover, step))
     }
 
     async fn step(&mut self) -> NextStep {
@@ -98,7 +107,8 @@ impl MediaMover {
     /// Runs one step of each pass, and returns the pause before the next step.
     async fn work(&mut self) -> Result<Duration, ReplicationError> {
         let now = self.context.clock().wall();
-        let is_surveying = self.context.segments.update_misplaced(now, self.survey_interval).await?;
+        let is_surveying =
+            self.context.segments.update_misplaced(now, self.survey_interval).await?;
         let mut bytes = self.evict().await?;
         for medium in Medium::ALL {
             bytes += self.return_to(medium).await?;
@@ -114,7 +124,10 @@ impl MediaMover {
         let (disks, now) = (&self.context.segments, self.context.clock().monotonic());
         let mut pass = self.returns[medium as usize];
         let misplaced = disks.misplaced_bytes(medium);
-        if misplaced == 0 || pass.due > Some(now) || !disks.has_room_on(medium, pass.awaited_bytes.min(misplaced)) {
+        if misplaced == 0
+            || pass.due > Some(now)
+            || !disks.has_room_on(medium, pass.awaited_bytes.min(misplaced))
+        {
             return Ok(0);
         }
         let (page, next) = disks.misplaced(medium, pass.cursor, MOVE_BATCH_EXTENTS).await?;
@@ -148,7 +161,10 @@ impl MediaMover {
     }
 
     async fn move_all(&self, batch: &[StoredExtent]) -> Result<u64, ReplicationError> {
-        let moves: Vec<_> = batch.iter().map(|it| self.recovery.drain_or_skip_extent(it.extent, Source::Online)).collect();
+        let moves: Vec<_> = batch
+            .iter()
+            .map(|it| self.recovery.drain_or_skip_extent(it.extent, Source::Online))
+            .collect();
         join_all(moves).await.into_iter().sum()
     }
 }

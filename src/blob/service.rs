@@ -14,7 +14,6 @@ use quorate_base::types::{ByteCount, ExtentId, NodeId};
 use quorate_cluster::tables::{Coordinator, ExtentPusher, ReplicationError, RowKey};
 use quorate_store::{Disks, Family, StoreError};
 
-use super::media_mover::MediaMover;
 use super::compaction::{Compactor, node_used_percent};
 use super::context::BlobContext;
 use super::disk_recovery::DiskRecovery;
@@ -23,6 +22,7 @@ use super::error::BlobError;
 use super::extent::{BlobWriteParams, ExtentRef, ObjectName};
 use super::fetch_queue::ExtentWriteHook;
 use super::fetcher::ExtentFetcher;
+use super::media_mover::MediaMover;
 use super::probe::ExtentProber;
 use super::reader::BlobReader;
 use super::registrar::ExtentRegistrar;
@@ -162,7 +162,7 @@ impl Blobs {
         }
         if context.segments.are_several() {
             workers.extend(DiskRecovery::new(context, registrar).workers());
-workers.extend(MediaMover::worker(context, registrar, *scrub_interval));
+            workers.extend(MediaMover::worker(context, registrar, *scrub_interval));
         }
         workers
     }

@@ -49,8 +49,8 @@ pub(super) async fn run(command: ConfigCommand) -> anyhow::Result<Report> {
     let ResolvedConfig { config, extensions, .. } =
         ConfigSource::from_file(file.clone()).resolve_for_start()?;
     let mut with_all_disks = config.clone();
-extensions.node.add_fast_disks(&mut with_all_disks.node)?;
-let problems = preflight(&with_all_disks).await;
+    extensions.node.add_fast_disks(&mut with_all_disks.node)?;
+    let problems = preflight(&with_all_disks).await;
     if !problems.is_empty() {
         return Err(ConfigError::Unusable(problems).into());
     }

@@ -3,10 +3,12 @@
 
 use std::time::Duration;
 
-use quorate_base::types::Medium;
 use clap::Subcommand;
+use quorate_base::types::Medium;
 
-use quorate_admin::admin_api::{DiskChange, DiskOverview, MediumUsage, UsageReport, DiskInfo, DisksOverview, endpoints};
+use quorate_admin::admin_api::{
+    DiskChange, DiskInfo, DiskOverview, DisksOverview, MediumUsage, UsageReport, endpoints,
+};
 use quorate_base::env::{Clock, OsClock};
 use quorate_node::config::parse_duration;
 use quorate_store::DiskCondition;
@@ -22,9 +24,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) enum DiskCommand {
     /// List the node's disks with their state and any recommended action
     List,
-/// Show the logical and raw bytes of the whole cluster, by medium and storage class
-Usage,
-/// Move a disk's data to the node's other disks, or write off a lost disk
+    /// Show the logical and raw bytes of the whole cluster, by medium and storage class
+    Usage,
+    /// Move a disk's data to the node's other disks, or write off a lost disk
     Retire {
         /// Directory or ID of the disk
         disk: String,
@@ -58,8 +60,10 @@ pub(super) async fn run(
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let (change, wait, timeout) = match command {
-        DiskCommand::Usage => { return Report::formatted(output, &admin.get(endpoints::USAGE).await?, render_usage); }
-DiskCommand::List => {
+        DiskCommand::Usage => {
+            return Report::formatted(output, &admin.get(endpoints::USAGE).await?, render_usage);
+        }
+        DiskCommand::List => {
             return Report::formatted(output, &admin.get(endpoints::DISKS).await?, render);
         }
         DiskCommand::Retire { disk, cancel: true, .. } => (DiskChange::Keep(disk), false, None),
@@ -84,8 +88,17 @@ DiskCommand::List => {
 }
 
 fn render(report: &DisksOverview) -> String {
-    let mut table =
-        Table::new(&["Directory", "State", ">Used", ">Free", ">Size", ">Extents left", "ID", "Medium", ">Read time"]);
+    let mut table = Table::new(&[
+        "Directory",
+        "State",
+        ">Used",
+        ">Free",
+        ">Size",
+        ">Extents left",
+        "ID",
+        "Medium",
+        ">Read time",
+    ]);
     for DiskOverview { info: disk, medium, slow, read_millis } in &report.disks {
         table.row([
             disk.folder.clone(),
@@ -94,7 +107,9 @@ fn render(report: &DisksOverview) -> String {
             or_dash(disk.free),
             or_dash(disk.total),
             or_dash(disk.extents_left),
-            or_dash(disk.id), medium.to_string(), or_dash(read_millis.map(|millis| format!("{millis} ms"))),
+            or_dash(disk.id),
+            medium.to_string(),
+            or_dash(read_millis.map(|millis| format!("{millis} ms"))),
         ]);
     }
     let DisksOverview { node, capacity, total, .. } = report;
@@ -105,8 +120,10 @@ fn render(report: &DisksOverview) -> String {
         false => String::new(),
     };
     let notes: String = report.disks.iter().map(|disk| describe_problem(&disk.info)).collect();
-let media = match report.disks.iter().any(|disk| disk.medium == Medium::Fast) {
-true => format!("\n{}", render_media(&report.media)), false => String::new(), };
+    let media = match report.disks.iter().any(|disk| disk.medium == Medium::Fast) {
+        true => format!("\n{}", render_media(&report.media)),
+        false => String::new(),
+    };
     format!(
         "Disks of {node}. The node's capacity of {capacity} is {kind}{excess_note}.\n{}{media}{notes}",
         table.render()
@@ -121,29 +138,37 @@ fn describe_problem(disk: &DiskInfo) -> String {
 }
 
 fn render_media(media: &[MediumUsage]) -> String {
-let mut table = Table::new(&["Medium", ">Disks", ">Used", ">Raw", ">Free", ">Size", ">Misplaced"]);
-for usage in media {
-table.row([usage.medium.to_string(), usage.disks.to_string(), usage.held.to_string(), usage.raw.to_string(), usage.free.to_string(), usage.total.to_string(),
-format!("{}{}", usage.misplaced, if usage.is_counting { " (counting)" } else { "" })]);
-}
-table.render()
+    let mut table =
+        Table::new(&["Medium", ">Disks", ">Used", ">Raw", ">Free", ">Size", ">Misplaced"]);
+    for usage in media {
+        table.row([
+            usage.medium.to_string(),
+            usage.disks.to_string(),
+            usage.held.to_string(),
+            usage.raw.to_string(),
+            usage.free.to_string(),
+            usage.total.to_string(),
+            format!("{}{}", usage.misplaced, if usage.is_counting { " (counting)" } else { "" }),
+        ]);
+    }
+    table.render()
 }
 
 fn render_usage(report: &UsageReport) -> String {
-let UsageReport { logical, raw, metadata, unreported, .. } = report;
-let mut text = format!("Logical: {logical}\nRaw: {raw}, including {metadata} of metadata\n");
-if !report.is_counted {
-text += "The logical bytes are a lower bound, because some buckets are not counted yet.\n";
-}
-if !unreported.is_empty() {
-text += &format!("The raw bytes omit these nodes: {}\n", unreported.join(", "));
-}
-if report.is_counted && unreported.is_empty() && logical.0 > 0 {
-text += &format!("Raw bytes per logical byte: {:.2}\n", raw.0 as f64 / logical.0 as f64);
-}
-let mut classes = Table::new(&["Class", "Medium", ">Logical"]);
-for usage in &report.classes {
-classes.row([usage.class.to_string(), usage.medium.to_string(), usage.logical.to_string()]);
-}
-format!("{text}\n{}\n{}", render_media(&report.media), classes.render())
+    let UsageReport { logical, raw, metadata, unreported, .. } = report;
+    let mut text = format!("Logical: {logical}\nRaw: {raw}, including {metadata} of metadata\n");
+    if !report.is_counted {
+        text += "The logical bytes are a lower bound, because some buckets are not counted yet.\n";
+    }
+    if !unreported.is_empty() {
+        text += &format!("The raw bytes omit these nodes: {}\n", unreported.join(", "));
+    }
+    if report.is_counted && unreported.is_empty() && logical.0 > 0 {
+        text += &format!("Raw bytes per logical byte: {:.2}\n", raw.0 as f64 / logical.0 as f64);
+    }
+    let mut classes = Table::new(&["Class", "Medium", ">Logical"]);
+    for usage in &report.classes {
+        classes.row([usage.class.to_string(), usage.medium.to_string(), usage.logical.to_string()]);
+    }
+    format!("{text}\n{}\n{}", render_media(&report.media), classes.render())
 }

@@ -53,7 +53,8 @@ pub struct MediaSettings {
 
 impl MediaSettings {
     pub(super) fn of(extensions: &Extensions) -> Self {
-        let fast_disks = extensions.node.fast_disks.iter().map(|disk| normalized_path(disk)).collect();
+        let fast_disks =
+            extensions.node.fast_disks.iter().map(|disk| normalized_path(disk)).collect();
         Self { fast_disks, classes: extensions.classes.clone() }
     }
 }
@@ -107,7 +108,9 @@ impl Node {
     pub(super) fn publish_media(&self, metadata: u64) {
         let (media, mut full) = (self.media_usage(), Vec::new());
         for MediumUsage { medium, total, free, held, misplaced, .. } in media {
-            for (kind, bytes) in [("total", total), ("free", free), ("held", held), ("misplaced", misplaced)] {
+            for (kind, bytes) in
+                [("total", total), ("free", free), ("held", held), ("misplaced", misplaced)]
+            {
                 set(&MEDIUM_BYTES, &[medium.name(), kind], bytes.0);
             }
             let next_move = misplaced.0.min(quorate_blob::EXTENT_BYTES_MAX);
@@ -132,7 +135,9 @@ impl Node {
     async fn export_usage(&self) -> Duration {
         let Some(layout) = self.membership.holder().current() else { return STANDBY_INTERVAL };
         let can_export = |peer: &PeerState| {
-            peer.liveness == Liveness::Up && layout.member(peer.node).is_some() && peer.facts.contains_key(MEDIA_FACT)
+            peer.liveness == Liveness::Up
+                && layout.member(peer.node).is_some()
+                && peer.facts.contains_key(MEDIA_FACT)
         };
         let first = self.peers().into_iter().filter(can_export).map(|peer| peer.node).min();
         if first != Some(self.coordinator.context().node) {

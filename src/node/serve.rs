@@ -32,7 +32,6 @@ use quorate_store::{
     RocksMeta, max_connections_for_limit, max_peer_connections, raise_descriptor_limit,
 };
 
-use super::media::MediaSettings;
 use super::addresses::resolve_addresses;
 use super::admin::control::AdminBackend;
 use super::admin::traffic::TrafficHistory;
@@ -44,6 +43,7 @@ use super::console::{self, ConsoleBackends, ConsoleHandlers};
 use super::discovery::Discovery;
 use super::layout_overrides::warn_about_overrides;
 use super::listeners::HttpListeners;
+use super::media::MediaSettings;
 use super::memory::default_block_cache;
 use super::peer_readiness::PeerReadiness;
 use super::preflight::check_ports_and_directory;
@@ -113,7 +113,7 @@ pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
 /// Runs a node like [`serve`], and also applies `extras`.
 pub async fn serve_with(mut options: ServeOptions, extras: ServeExtras) -> anyhow::Result<()> {
     options.config.check()?;
-extras.extensions.node.add_fast_disks(&mut options.config.node)?;
+    extras.extensions.node.add_fast_disks(&mut options.config.node)?;
     // Install the handlers first, so that these signals no longer kill the process. Without a
     // handler, PID 1 of a container would ignore them.
     let mut stop = StopSignals::watch()?;
@@ -177,7 +177,7 @@ impl RunningNode {
         stored_state.previous_secret =
             secrets.previous.as_ref().map(|it| it.derive(STORED_SECRETS));
         stored_state.media = MediaSettings::of(&extras.extensions);
-warn_about_overrides(&config.node, &stored_state);
+        warn_about_overrides(&config.node, &stored_state);
         let (transport, gossip) = join_gossip(&config, &secrets, &stored_state).await?;
         let node = Node::start(
             settings(&config, &secrets),

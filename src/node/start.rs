@@ -13,8 +13,8 @@ use quorate_base::ring::Capacity;
 use quorate_base::types::{ByteCount, Zone};
 use quorate_blob::{BlobRepairSettings, Blobs, ExtentWriteHook, InlineSpaceGuard};
 use quorate_catalog::{
-    BucketContents, Catalog, CatalogLimits, CatalogParts, CatalogWriteHook, ClassMedia, ClassSettings,
-    GcSettings, StorageClasses,
+    BucketContents, Catalog, CatalogLimits, CatalogParts, CatalogWriteHook, ClassMedia,
+    ClassSettings, GcSettings, StorageClasses,
 };
 use quorate_cluster::membership::{
     Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipEnvironment,
@@ -163,9 +163,9 @@ pub struct StoredState {
     /// Key material like [`NodeSettings::secret`], but derived from the previous cluster secret. It
     /// is set only during a rotation.
     pub(super) previous_secret: Option<[u8; 32]>,
-/// The settings for media, which the exported [`NodeSettings`] cannot hold.
-#[doc(hidden)]
-pub media: MediaSettings,
+    /// The settings for media, which the exported [`NodeSettings`] cannot hold.
+    #[doc(hidden)]
+    pub media: MediaSettings,
 }
 
 impl StoredState {
@@ -217,7 +217,8 @@ impl StoredState {
             site: context,
             holder,
             memory: membership_state,
-            previous_secret: None, media: MediaSettings::default(),
+            previous_secret: None,
+            media: MediaSettings::default(),
         })
     }
 }
@@ -298,7 +299,7 @@ impl Node {
         gossip: Arc<dyn Gossip>,
     ) -> Result<Arc<Self>, StartError> {
         let storage = LocalStorage::open(&settings, &stored_state).await?;
-gossip.publish(ClassMedia::FACT, stored_state.media.classes.to_string());
+        gossip.publish(ClassMedia::FACT, stored_state.media.classes.to_string());
         let StoredState { seams: environment, identity, holder, memory: membership_state, .. } =
             stored_state;
         let peers = GossipPeerView::follow(
@@ -478,7 +479,7 @@ impl LocalStorage {
         let (meta, tasks) = (Arc::clone(&environment.meta), Arc::clone(&environment.tasks));
         let rows = Rows::start(meta, tasks, CommitLimits::default());
         let segments = open_segments(settings, environment, identity).await?;
-segments.set_fast_directories(&stored_state.media.fast_disks, identity.boot.into());
+        segments.set_fast_directories(&stored_state.media.fast_disks, identity.boot.into());
         let local_status = LocalStatus::open(&rows, context, identity.folder(), holder).await?;
         let mut secrets = SecretBox::new(&settings.secret).map_err(|_| StartError::Secrets)?;
         if let Some(previous) = &stored_state.previous_secret {

@@ -95,7 +95,7 @@ impl Node {
             let used = segments.bytes.saturating_add(meta.disk_bytes);
             gossip.publish("used", used.to_string());
             gossip.publish("free", space.free.to_string());
-self.publish_media(meta.disk_bytes);
+            self.publish_media(meta.disk_bytes);
         }
     }
 

@@ -9,8 +9,8 @@ use quorate_node::{MediaSettings, Node};
 use quorate_registry::settings::StorageClass;
 use quorate_store::{DiskCondition, DiskDirectories, Family};
 
-use crate::disk::SimDisk;
 use super::{Cluster, POLL_INTERVAL};
+use crate::disk::SimDisk;
 use crate::faults::{Fault, Kind};
 use crate::mounts::SimMounts;
 
@@ -37,43 +37,46 @@ impl Cluster {
     }
 
     /// Makes bay 0 of `node` a fast disk and assigns `STANDARD` to `medium`, from its next start on.
-pub fn set_media(&self, node: NodeId, medium: Medium) {
-let classes = ClassMedia([(StorageClass::Standard, medium)].into());
-self.media.lock().insert(node, MediaSettings { fast_disks: vec![SimMounts::name(0)], classes });
-}
+    pub fn set_media(&self, node: NodeId, medium: Medium) {
+        let classes = ClassMedia([(StorageClass::Standard, medium)].into());
+        self.media
+            .lock()
+            .insert(node, MediaSettings { fast_disks: vec![SimMounts::name(0)], classes });
+    }
 
-/// Returns the disk in a bay of `node`, as of the current boot.
-#[must_use]
-pub fn disk_in_bay(&self, node: NodeId, bay: u8) -> Option<SimDisk> {
-self.machines.lock().get(&node)?.extra_disks.disk(&SimMounts::name(bay))
-}
+    /// Returns the disk in a bay of `node`, as of the current boot.
+    #[must_use]
+    pub fn disk_in_bay(&self, node: NodeId, bay: u8) -> Option<SimDisk> {
+        self.machines.lock().get(&node)?.extra_disks.disk(&SimMounts::name(bay))
+    }
 
-/// Returns the disk of the data directory's segments, as of the current boot.
-#[must_use]
-pub fn home_disk(&self, node: NodeId) -> Option<SimDisk> {
-Some(self.machines.lock().get(&node)?.segments.clone())
-}
+    /// Returns the disk of the data directory's segments, as of the current boot.
+    #[must_use]
+    pub fn home_disk(&self, node: NodeId) -> Option<SimDisk> {
+        Some(self.machines.lock().get(&node)?.segments.clone())
+    }
 
-/// Checks the chunk index and the reported totals of the running members for misplaced extents.
-///
-/// # Errors
-/// Returns an error that names a node with a misplaced extent.
-pub async fn check_media(&self) -> anyhow::Result<()> {
-for node in self.members().into_iter().filter_map(|member| self.node(member)) {
-let (disks, name) = (node.blobs.segments(), &node.settings.name);
-for disk in disks.facts() {
-let (Some(id), medium) = (disk.id, disks.medium_in(&disk.folder)) else { continue };
-let stored = disks.held_on(id, None, usize::MAX).await?;
-let wrong = stored.iter().find(|it| it.length.is_some() && Medium::of(it.extent) != medium);
-ensure!(wrong.is_none(), "{name} stores {wrong:?} on a {medium} disk");
-}
-let reported = Medium::ALL.map(|medium| disks.misplaced_bytes(medium));
-ensure!(reported == [0, 0], "{name} wrongly reports {reported:?} misplaced bytes");
-}
-Ok(())
-}
+    /// Checks the chunk index and the reported totals of the running members for misplaced extents.
+    ///
+    /// # Errors
+    /// Returns an error that names a node with a misplaced extent.
+    pub async fn check_media(&self) -> anyhow::Result<()> {
+        for node in self.members().into_iter().filter_map(|member| self.node(member)) {
+            let (disks, name) = (node.blobs.segments(), &node.settings.name);
+            for disk in disks.facts() {
+                let (Some(id), medium) = (disk.id, disks.medium_in(&disk.folder)) else { continue };
+                let stored = disks.held_on(id, None, usize::MAX).await?;
+                let wrong =
+                    stored.iter().find(|it| it.length.is_some() && Medium::of(it.extent) != medium);
+                ensure!(wrong.is_none(), "{name} stores {wrong:?} on a {medium} disk");
+            }
+            let reported = Medium::ALL.map(|medium| disks.misplaced_bytes(medium));
+            ensure!(reported == [0, 0], "{name} wrongly reports {reported:?} misplaced bytes");
+        }
+        Ok(())
+    }
 
-pub(super) fn inject_disk_fault(&self, fault: Fault) {
+    pub(super) fn inject_disk_fault(&self, fault: Fault) {
         let path = mount_path(fault);
         match fault.kind {
             Kind::BayFails => self.with_machine(fault.node, |machine| {

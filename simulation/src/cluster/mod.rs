@@ -169,8 +169,8 @@ pub struct Cluster {
     crashed_nodes: Mutex<Vec<Arc<Node>>>,
     started: StartCallback,
     member_tracker: MemberTracker,
-/// The settings for media with which each node starts.
-media: Mutex<BTreeMap<NodeId, MediaSettings>>,
+    /// The settings for media with which each node starts.
+    media: Mutex<BTreeMap<NodeId, MediaSettings>>,
 }
 
 impl Cluster {
@@ -198,7 +198,8 @@ impl Cluster {
             coverage: Coverage::default(),
             crashed_nodes: Mutex::default(),
             started,
-            member_tracker: MemberTracker::default(), media: Mutex::default(),
+            member_tracker: MemberTracker::default(),
+            media: Mutex::default(),
         });
         cluster.listen();
         Ok(cluster)
@@ -319,7 +320,7 @@ impl Cluster {
             sim.transport.learn(peer, address);
         }
         let mut stored_state = StoredState::lay(dependencies).await?;
-stored_state.media = self.media.lock().get(&sim.node).cloned().unwrap_or_default();
+        stored_state.media = self.media.lock().get(&sim.node).cloned().unwrap_or_default();
         sim.transport.link_facts(Arc::clone(&stored_state.site) as Arc<dyn FrameMetadata>);
         let scheme = self.options.code.map(RedundancyScheme::Coded);
         let class = scheme.map(|scheme| (StorageClass::Standard, scheme));

@@ -16,7 +16,11 @@ const SMALL: usize = 2_000;
 const STREAMED: usize = 50_000;
 
 /// Runs `test` on nodes whose bay 0 is fast, and whose bay 1 and data directory are regular.
-fn with_media<T>(nodes: u8, standard: Medium, test: impl AsyncFnOnce(&TestCluster, &BucketRecord) -> T) -> T {
+fn with_media<T>(
+    nodes: u8,
+    standard: Medium,
+    test: impl AsyncFnOnce(&TestCluster, &BucketRecord) -> T,
+) -> T {
     let mut options = ClusterOptions { nodes, bays: 2, ..options() };
     options.collection.lifecycle_day = std::time::Duration::from_secs(10);
     run(options, async |it| {
@@ -71,7 +75,8 @@ impl TestCluster {
         }
         let node = self.node(0);
         for number in 0..16 {
-            let reader = Box::pin(node.catalog.get_object(bucket, &key(number), None)).await.unwrap();
+            let reader =
+                Box::pin(node.catalog.get_object(bucket, &key(number), None)).await.unwrap();
             let pieces: Vec<_> = reader.read(0..u64::MAX).try_collect().await.unwrap();
             assert!(pieces.concat() == vec![7; if number < 8 { SMALL } else { STREAMED }]);
         }
@@ -92,7 +97,10 @@ fn a_rebuild_keeps_the_medium_and_a_transition_empties_the_fast_disks() {
         let rule = LifecycleRule {
             enabled: true,
             filter: LifecycleFilter { larger_than: Some(0), ..LifecycleFilter::default() },
-            transitions: vec![Transition { after: TransitionTime::Days(0), class: StorageClass::GlacierIr }],
+            transitions: vec![Transition {
+                after: TransitionTime::Days(0),
+                class: StorageClass::GlacierIr,
+            }],
             ..LifecycleRule::default()
         };
         let change = SettingsChange::Lifecycle(vec![rule], SmallObjectRule::default());
@@ -125,7 +133,8 @@ fn stored_objects_change_their_medium_only_when_all_nodes_agree() {
 fn a_fast_disk_spills_above_85_percent_and_refills_below_75() {
     with_media(1, Fast, async |it, bucket| {
         it.put(bucket, 100..140, STREAMED).await;
-        let set_usage = |percent: u64| it.media_bay(0).set_capacity(it.media_bay(0).used() * 100 / percent);
+        let set_usage =
+            |percent: u64| it.media_bay(0).set_capacity(it.media_bay(0).used() * 100 / percent);
         set_usage(86);
         it.put_both_sizes(bucket).await;
         let spilled = 8 * (SMALL + STREAMED) as u64;
@@ -173,7 +182,8 @@ fn a_failed_disk_is_restored_onto_the_other_medium_only_if_it_was_the_last() {
 fn a_fast_disk_gives_up_extents_when_the_metadata_needs_its_space() {
     with_media(1, Fast, async |it, bucket| {
         it.put(bucket, 0..160, STREAMED).await;
-        let (fast, home) = (it.media_bay(0), it.cluster.home_disk(it.cluster.founders()[0]).unwrap());
+        let (fast, home) =
+            (it.media_bay(0), it.cluster.home_disk(it.cluster.founders()[0]).unwrap());
         let size = fast.used() * 100 / 89;
         fast.set_capacity(size);
         it.sleep(10).await;

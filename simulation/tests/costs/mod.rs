@@ -4,9 +4,9 @@
 mod anti_entropy;
 mod fetches;
 mod jobs;
+mod media;
 mod reads;
 mod segments;
-mod media;
 mod whole_cluster;
 mod widening;
 

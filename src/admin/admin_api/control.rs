@@ -150,9 +150,11 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// Applies `change`, if given, and returns this node's disks.
     async fn disks(&self, change: Option<DiskChange>) -> Result<DisksReport, AdminError>;
 
-/// Adds the media and the read times to `report`.
-#[doc(hidden)]
-fn describe_disks(&self, report: DisksReport) -> DisksOverview { report.into() }
+    /// Adds the media and the read times to `report`.
+    #[doc(hidden)]
+    fn describe_disks(&self, report: DisksReport) -> DisksOverview {
+        report.into()
+    }
 
     /// Returns the state of this node's background workers.
     fn workers(&self) -> WorkersReport;

@@ -95,7 +95,8 @@ pub struct DiskOverview {
 
 impl From<DisksReport> for DisksOverview {
     fn from(DisksReport { node, capacity, capacity_is_limit, total, disks }: DisksReport) -> Self {
-        let plain = |info| DiskOverview { info, medium: Medium::Regular, slow: false, read_millis: None };
+        let plain =
+            |info| DiskOverview { info, medium: Medium::Regular, slow: false, read_millis: None };
         let disks = disks.into_iter().map(plain).collect();
         Self { node, capacity, capacity_is_limit, total, disks, media: Vec::new() }
     }

@@ -28,7 +28,7 @@ use super::api::{
 };
 use super::bucket_owner::{OwnerReport, SetOwnerRequest};
 use super::charts::TrafficReport;
-use super::disks::{DiskChange, UsageReport, DisksOverview};
+use super::disks::{DiskChange, DisksOverview, UsageReport};
 use super::encryption::{
     EncryptionChange, EncryptionReport, KeyUsageQuery, KeyUsageReport, RetireReport, RetireRequest,
     RewrapReport, RewrapRequest,

@@ -50,7 +50,10 @@ pub use api::{
 pub use bucket_owner::{OwnerReport, SetOwnerRequest};
 pub use charts::{PartitionInfo, PartitionsReport, TrafficReport, TrafficSample};
 pub use control::ClusterControl;
-pub use disks::{DiskChange, ClassUsage, DiskOverview, DisksOverview, MediumUsage, UsageReport, DiskInfo, DisksReport};
+pub use disks::{
+    ClassUsage, DiskChange, DiskInfo, DiskOverview, DisksOverview, DisksReport, MediumUsage,
+    UsageReport,
+};
 pub use dispatch::{Call, Decode, Routes};
 pub use encryption::{
     EncryptionChange, EncryptionKeyInfo, EncryptionReport, KeyUsage, KeyUsageQuery, KeyUsageReport,

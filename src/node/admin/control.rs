@@ -14,8 +14,8 @@ use crate::secrets::Secrets;
 use crate::start::Node;
 use quorate_admin::admin_api::{
     AdminError, BucketInfo, BytesReport, ClusterControl, ClusterStatus, CreateBucketRequest,
-    CreateKeyRequest, DiskChange, DisksOverview, DisksReport, EncryptionChange, EncryptionReport, ErrorKind,
-    GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, IamImportReport,
+    CreateKeyRequest, DiskChange, DisksOverview, DisksReport, EncryptionChange, EncryptionReport,
+    ErrorKind, GrantInfo, GrantRequest, HintsReport, HistoryQuery, HistoryReport, IamImportReport,
     IamImportRequest, InitReport, InitRequest, KeyCreated, KeyInfo, KeyUsageQuery, KeyUsageReport,
     LayoutChange, LocateQuery, Location, OPERATOR_OWNER_ID, PartitionsReport, RepairReport,
     RepairRequest, Replica, ReplicaContent, RetireReport, RetireRequest, RewrapReport,
@@ -91,7 +91,7 @@ impl AdminBackend {
         })
     }
 
-pub(super)    fn grants(&self, bucket: &BucketRecord) -> Vec<GrantInfo> {
+    pub(super) fn grants(&self, bucket: &BucketRecord) -> Vec<GrantInfo> {
         let grants = bucket.settings.grants.iter();
         grants
             .map(|(owner, rights)| {
@@ -299,7 +299,9 @@ impl ClusterControl for AdminBackend {
         self.node.change_disks(change).await
     }
 
-fn describe_disks(&self, report: DisksReport) -> DisksOverview { self.node.describe_disks(report) }
+    fn describe_disks(&self, report: DisksReport) -> DisksOverview {
+        self.node.describe_disks(report)
+    }
 
     async fn nodes(
         &self,

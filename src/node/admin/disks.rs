@@ -3,13 +3,16 @@
 
 use std::path::Path;
 
-use crate::media::PublishedMedia;
 use crate::disks::normalized_path;
+use crate::media::PublishedMedia;
 use crate::start::Node;
-use quorate_registry::settings::StorageClass;
-use quorate_cluster::membership::Liveness;
-use quorate_admin::admin_api::{AdminError, ClassUsage, DisksOverview, MediumUsage, UsageReport, DiskChange, DiskInfo, DisksReport, ErrorKind};
+use quorate_admin::admin_api::{
+    AdminError, ClassUsage, DiskChange, DiskInfo, DisksOverview, DisksReport, ErrorKind,
+    MediumUsage, UsageReport,
+};
 use quorate_base::types::{ByteCount, Medium};
+use quorate_cluster::membership::Liveness;
+use quorate_registry::settings::StorageClass;
 use quorate_store::{DiskChangeError, DiskDetails};
 
 use super::health::disks::disk_problem;
@@ -60,49 +63,51 @@ fn disk_info(disk: DiskDetails) -> DiskInfo {
 }
 
 impl Node {
-/// Adds the media and the read times to a report of this node's disks.
-pub(super) fn describe_disks(&self, report: DisksReport) -> DisksOverview {
-let mut overview = DisksOverview { media: self.media_usage().into(), ..report.into() };
-let latencies = self.blobs.reader().disk_latencies();
-for disk in &mut overview.disks {
-let latency = disk.info.id.and_then(|id| latencies.get(&id));
-disk.medium = self.blobs.segments().medium_in(&disk.info.folder);
-disk.slow = latency.is_some_and(|latency| latency.is_slow);
-disk.read_millis = latency.and_then(|it| u64::try_from(it.mean.as_millis()).ok());
-}
-overview
-}
+    /// Adds the media and the read times to a report of this node's disks.
+    pub(super) fn describe_disks(&self, report: DisksReport) -> DisksOverview {
+        let mut overview = DisksOverview { media: self.media_usage().into(), ..report.into() };
+        let latencies = self.blobs.reader().disk_latencies();
+        for disk in &mut overview.disks {
+            let latency = disk.info.id.and_then(|id| latencies.get(&id));
+            disk.medium = self.blobs.segments().medium_in(&disk.info.folder);
+            disk.slow = latency.is_some_and(|latency| latency.is_slow);
+            disk.read_millis = latency.and_then(|it| u64::try_from(it.mean.as_millis()).ok());
+        }
+        overview
+    }
 
-/// Returns the logical and raw bytes of the cluster.
-#[doc(hidden)]
-pub async fn usage_report(&self) -> UsageReport {
-let counts = self.catalog.cluster_counts().await;
-let classes = StorageClass::ALL.into_iter().map(|class| ClassUsage {
-class, medium: self.catalog.medium_of(class), logical: ByteCount(counts.class_bytes[class as usize]),
-});
-let mut media = Medium::ALL.map(|medium| MediumUsage { medium, ..MediumUsage::default() });
-let (peers, layout) = (self.peers(), self.membership.holder().current());
-let (mut metadata, mut unreported) = (0_u64, Vec::new());
-for member in layout.iter().flat_map(|layout| layout.members()) {
-let peer = peers.iter().find(|it| it.node == member.node && it.liveness == Liveness::Up);
-let Some(published) = peer.and_then(PublishedMedia::of) else {
-unreported.push(self.coordinator.peers().name_of(member.node));
-continue;
-};
-metadata = metadata.saturating_add(published.metadata);
-media.iter_mut().zip(&published.media).for_each(|(sum, usage)| sum.absorb(usage));
-}
-UsageReport {
-logical: ByteCount(counts.usage.charged().bytes),
-is_counted: counts.is_complete,
-raw: ByteCount(media.iter().map(|it| it.raw.0).fold(metadata, u64::saturating_add)),
-metadata: ByteCount(metadata),
-unreported,
-media: media.into(),
-classes: classes.filter(|it| it.logical.0 > 0 || it.medium == Medium::Fast).collect(),
-}
-}
-
+    /// Returns the logical and raw bytes of the cluster.
+    #[doc(hidden)]
+    pub async fn usage_report(&self) -> UsageReport {
+        let counts = self.catalog.cluster_counts().await;
+        let classes = StorageClass::ALL.into_iter().map(|class| ClassUsage {
+            class,
+            medium: self.catalog.medium_of(class),
+            logical: ByteCount(counts.class_bytes[class as usize]),
+        });
+        let mut media = Medium::ALL.map(|medium| MediumUsage { medium, ..MediumUsage::default() });
+        let (peers, layout) = (self.peers(), self.membership.holder().current());
+        let (mut metadata, mut unreported) = (0_u64, Vec::new());
+        for member in layout.iter().flat_map(|layout| layout.members()) {
+            let peer =
+                peers.iter().find(|it| it.node == member.node && it.liveness == Liveness::Up);
+            let Some(published) = peer.and_then(PublishedMedia::of) else {
+                unreported.push(self.coordinator.peers().name_of(member.node));
+                continue;
+            };
+            metadata = metadata.saturating_add(published.metadata);
+            media.iter_mut().zip(&published.media).for_each(|(sum, usage)| sum.absorb(usage));
+        }
+        UsageReport {
+            logical: ByteCount(counts.usage.charged().bytes),
+            is_counted: counts.is_complete,
+            raw: ByteCount(media.iter().map(|it| it.raw.0).fold(metadata, u64::saturating_add)),
+            metadata: ByteCount(metadata),
+            unreported,
+            media: media.into(),
+            classes: classes.filter(|it| it.logical.0 > 0 || it.medium == Medium::Fast).collect(),
+        }
+    }
 
     /// Applies `change`, if there is one, and returns the state of this node's disks.
     pub(super) async fn change_disks(
@@ -124,7 +129,11 @@ classes: classes.filter(|it| it.logical.0 > 0 || it.medium == Medium::Fast).coll
             capacity: self.capacity(),
             capacity_is_limit: self.settings.capacity_is_limit,
             total: ByteCount(disks.space().map_or(0, |space| space.total)),
-            disks: disks.facts().into_iter().map(|disk| self.describe_slow_disk(disk_info(disk))).collect(),
+            disks: disks
+                .facts()
+                .into_iter()
+                .map(|disk| self.describe_slow_disk(disk_info(disk)))
+                .collect(),
         })
     }
 }

@@ -42,7 +42,7 @@ pub(super) fn with_secret(credential: &Credential) -> KeyCreated {
 }
 
 impl AdminBackend {
-pub(super)    fn owner_resources(&self) -> OwnerResources {
+    pub(super) fn owner_resources(&self) -> OwnerResources {
         let mut all = OwnerResources::default();
         for credential in self.node.registry().credentials() {
             if let Some((_, quota)) = self.node.registry().quota_of(&credential.owner) {
@@ -58,5 +58,4 @@ pub(super)    fn owner_resources(&self) -> OwnerResources {
         }
         all
     }
-
 }

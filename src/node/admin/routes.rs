@@ -6,7 +6,8 @@ use super::control::AdminBackend;
 
 /// Returns the handlers that receive the [`AdminBackend`] itself. Add one with [`Routes::serve`].
 pub(crate) fn handlers() -> Routes<AdminBackend> {
-    Routes::<AdminBackend>::default().serve(endpoints::USAGE, async |call| Ok(call.control.node.usage_report().await))
+    Routes::<AdminBackend>::default()
+        .serve(endpoints::USAGE, async |call| Ok(call.control.node.usage_report().await))
 }
 
 #[cfg(test)]

@@ -28,11 +28,15 @@ const NAMES: [&str; StorageClass::ALL.len()] = {
 
 impl<'de> Deserialize<'de> for Classes {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_struct("Classes", &NAMES, SectionVisitor).map(|(schemes, _)| Self(schemes)) } }
+        deserializer
+            .deserialize_struct("Classes", &NAMES, SectionVisitor)
+            .map(|(schemes, _)| Self(schemes))
+    }
+}
 
 /// Deserializes the media in the `[classes]` section, which [`Classes`] cannot hold.
 pub(super) fn media<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ClassMedia, D::Error> {
-deserializer.deserialize_struct("Classes", &NAMES, SectionVisitor).map(|(_, media)| media)
+    deserializer.deserialize_struct("Classes", &NAMES, SectionVisitor).map(|(_, media)| media)
 }
 
 struct SectionVisitor;
@@ -49,15 +53,18 @@ impl<'de> Visitor<'de> for SectionVisitor {
         while let Some(name) = map.next_key::<String>()? {
             let class: StorageClass = name.parse().map_err(de::Error::custom)?;
             let Setting { scheme, medium } = map.next_value()?;
-schemes.0.extend(scheme.map(|scheme| (class, scheme)));
-media.0.extend(medium.map(|medium| (class, medium)));
-}
-Ok((schemes, media))
+            schemes.0.extend(scheme.map(|scheme| (class, scheme)));
+            media.0.extend(medium.map(|medium| (class, medium)));
+        }
+        Ok((schemes, media))
     }
 }
 
 #[derive(Default)]
-struct Setting { scheme: Option<RedundancyScheme>, medium: Option<Medium> }
+struct Setting {
+    scheme: Option<RedundancyScheme>,
+    medium: Option<Medium>,
+}
 
 impl<'de> Deserialize<'de> for Setting {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -74,57 +81,63 @@ impl<'de> Visitor<'de> for SettingVisitor {
         f.write_str("an erasure code such as \"4+2\", or \"copies\"")
     }
 
-/// Parses a scheme, a medium, or both as in `4+2 fast`. A variable cannot hold a table.
-fn visit_str<E: de::Error>(self, text: &str) -> Result<Setting, E> {
-let (rest, last) = text.trim().rsplit_once(' ').unwrap_or(("", text.trim()));
-Ok(match Medium::named(last) {
-None => Setting { scheme: Some(parse_scheme::<E>(text)?), medium: None },
-medium if rest.is_empty() => Setting { scheme: None, medium },
-medium => Setting { scheme: Some(parse_scheme::<E>(rest)?), medium },
-})
-}
+    /// Parses a scheme, a medium, or both as in `4+2 fast`. A variable cannot hold a table.
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Setting, E> {
+        let (rest, last) = text.trim().rsplit_once(' ').unwrap_or(("", text.trim()));
+        Ok(match Medium::named(last) {
+            None => Setting { scheme: Some(parse_scheme::<E>(text)?), medium: None },
+            medium if rest.is_empty() => Setting { scheme: None, medium },
+            medium => Setting { scheme: Some(parse_scheme::<E>(rest)?), medium },
+        })
+    }
 
-fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Setting, A::Error> {
-let mut setting = Setting::default();
-while let Some(key) = map.next_key::<String>()? {
-match key.as_str() {
-"code" => setting.scheme = Some(parse_scheme::<A::Error>(&map.next_value::<String>()?)?),
-"media" => setting.medium = Some(map.next_value()?),
-_ => return Err(de::Error::unknown_field(&key, &["code", "media"])),
-}
-}
-match setting {
-Setting { scheme: None, medium: None } => Err(de::Error::missing_field("code")),
-setting => Ok(setting),
-}
-}
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Setting, A::Error> {
+        let mut setting = Setting::default();
+        while let Some(key) = map.next_key::<String>()? {
+            match key.as_str() {
+                "code" => {
+                    setting.scheme = Some(parse_scheme::<A::Error>(&map.next_value::<String>()?)?)
+                }
+                "media" => setting.medium = Some(map.next_value()?),
+                _ => return Err(de::Error::unknown_field(&key, &["code", "media"])),
+            }
+        }
+        match setting {
+            Setting { scheme: None, medium: None } => Err(de::Error::missing_field("code")),
+            setting => Ok(setting),
+        }
+    }
 }
 
 fn parse_scheme<E: de::Error>(text: &str) -> Result<RedundancyScheme, E> {
-text.trim().parse().map_err(|error| E::custom(format!("{error}; for replication, specify \"copies\"")))
+    text.trim()
+        .parse()
+        .map_err(|error| E::custom(format!("{error}; for replication, specify \"copies\"")))
 }
 
 #[cfg(test)]
 mod tests {
-use crate::config::ExtendedConfig;
+    use crate::config::ExtendedConfig;
 
-#[test]
-fn a_class_sets_a_scheme_or_a_medium_or_both() {
-let parse = |value: &str| ExtendedConfig::from_table(format!("classes.STANDARD = {value}").parse().unwrap());
-for (value, schemes, media) in [
-("'4+2'", "STANDARD=4+2", ""),
-("'fast'", "", "STANDARD=fast"),
-("'4+2 fast'", "STANDARD=4+2", "STANDARD=fast"),
-("{ media = 'fast' }", "", "STANDARD=fast"),
-("{ code = 'copies', media = 'regular' }", "STANDARD=copies", "STANDARD=regular"),
-] {
-let parsed = parse(value).unwrap();
-assert_eq!(parsed.config.classes.0.to_string(), schemes);
-assert_eq!(parsed.extensions.classes.to_string(), media);
-assert_eq!(parsed.into_config().is_ok(), media.is_empty(), "a medium is never ignored");
-}
-for value in ["{}", "{ media = 'ssd' }", "{ code = 'fast' }", "'4+2 ssd'"] {
-assert!(parse(value).is_err(), "{value}");
-}
-}
+    #[test]
+    fn a_class_sets_a_scheme_or_a_medium_or_both() {
+        let parse = |value: &str| {
+            ExtendedConfig::from_table(format!("classes.STANDARD = {value}").parse().unwrap())
+        };
+        for (value, schemes, media) in [
+            ("'4+2'", "STANDARD=4+2", ""),
+            ("'fast'", "", "STANDARD=fast"),
+            ("'4+2 fast'", "STANDARD=4+2", "STANDARD=fast"),
+            ("{ media = 'fast' }", "", "STANDARD=fast"),
+            ("{ code = 'copies', media = 'regular' }", "STANDARD=copies", "STANDARD=regular"),
+        ] {
+            let parsed = parse(value).unwrap();
+            assert_eq!(parsed.config.classes.0.to_string(), schemes);
+            assert_eq!(parsed.extensions.classes.to_string(), media);
+            assert_eq!(parsed.into_config().is_ok(), media.is_empty(), "a medium is never ignored");
+        }
+        for value in ["{}", "{ media = 'ssd' }", "{ code = 'fast' }", "'4+2 ssd'"] {
+            assert!(parse(value).is_err(), "{value}");
+        }
+    }
 }

@@ -48,21 +48,23 @@ pub(super) fn faults(node: &Node) -> Vec<String> {
 }
 
 impl NodeExtensions {
-/// Adds the fast disks to the valid section `node`, so that `node.disks` lists all disks.
-///
-/// # Errors
-/// Returns [`ConfigError::Unusable`] if a fast disk cannot be used with the other disks.
-pub fn add_fast_disks(&self, node: &mut Node) -> Result<(), ConfigError> {
-if self.fast_disks.is_empty() { return Ok(()); }
-if node.disks.is_empty() && !self.fast_disks.iter().any(|it| is_same(it, &node.data_dir)) {
-// An empty list stands for the data directory.
-node.disks.extend(std::path::absolute(&node.data_dir).ok());
-}
-node.disks.extend(self.fast_disks.iter().cloned());
-let fault = |reason| Fault { key: "node.fast_disks", reason };
-let found: Vec<Fault> = faults(node).into_iter().map(fault).collect();
-if found.is_empty() { Ok(()) } else { Err(ConfigError::Unusable(found)) }
-}
+    /// Adds the fast disks to the valid section `node`, so that `node.disks` lists all disks.
+    ///
+    /// # Errors
+    /// Returns [`ConfigError::Unusable`] if a fast disk cannot be used with the other disks.
+    pub fn add_fast_disks(&self, node: &mut Node) -> Result<(), ConfigError> {
+        if self.fast_disks.is_empty() {
+            return Ok(());
+        }
+        if node.disks.is_empty() && !self.fast_disks.iter().any(|it| is_same(it, &node.data_dir)) {
+            // An empty list stands for the data directory.
+            node.disks.extend(std::path::absolute(&node.data_dir).ok());
+        }
+        node.disks.extend(self.fast_disks.iter().cloned());
+        let fault = |reason| Fault { key: "node.fast_disks", reason };
+        let found: Vec<Fault> = faults(node).into_iter().map(fault).collect();
+        if found.is_empty() { Ok(()) } else { Err(ConfigError::Unusable(found)) }
+    }
 }
 
 #[cfg(test)]

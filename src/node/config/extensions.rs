@@ -15,8 +15,8 @@ use std::path::PathBuf;
 use serde::Deserialize;
 
 use quorate_api::s3::IgnoredHeader;
-use quorate_catalog::ClassMedia;
 use quorate_base::types::ByteCount;
+use quorate_catalog::ClassMedia;
 use quorate_topology::DEFAULT_REBUILD_AFTER;
 
 use super::normalized::bytes;
@@ -38,11 +38,11 @@ pub struct ExtendedConfig {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Extensions {
-/// Further keys of the `[node]` section.
-pub node: NodeExtensions,
-/// The media in the `[classes]` section.
-#[serde(deserialize_with = "super::classes::media")]
-pub classes: ClassMedia,
+    /// Further keys of the `[node]` section.
+    pub node: NodeExtensions,
+    /// The media in the `[classes]` section.
+    #[serde(deserialize_with = "super::classes::media")]
+    pub classes: ClassMedia,
     /// Further keys of the `[s3]` section.
     pub s3: S3Extensions,
     /// Further keys of the `[oidc]` section.
@@ -96,9 +96,9 @@ impl Default for RepairExtensions {
 #[serde(default)]
 #[non_exhaustive]
 pub struct NodeExtensions {
-/// Directories for the object data of the storage classes that use fast disks.
-#[serde(deserialize_with = "list")]
-pub fast_disks: Vec<PathBuf>,
+    /// Directories for the object data of the storage classes that use fast disks.
+    #[serde(deserialize_with = "list")]
+    pub fast_disks: Vec<PathBuf>,
 }
 
 impl Extensions {
@@ -107,15 +107,18 @@ impl Extensions {
     pub fn changed_settings(&self) -> Vec<(&'static str, String)> {
         let defaults = Self::default().settings();
         let changed = self.settings().into_iter().filter(|setting| !defaults.contains(setting));
-let media = (!self.classes.0.is_empty()).then(|| ("classes.*.media", self.classes.to_string()));
-changed.chain(media).collect()
+        let media =
+            (!self.classes.0.is_empty()).then(|| ("classes.*.media", self.classes.to_string()));
+        changed.chain(media).collect()
     }
 
     /// Returns every key in the form `section.key`, with its normalized value.
     pub(super) fn settings(&self) -> Vec<(&'static str, String)> {
         let names: Vec<&str> = self.s3.ignored_headers.iter().map(IgnoredHeader::as_str).collect();
-        let fast_disks: Vec<_> = self.node.fast_disks.iter().map(|it| it.display().to_string()).collect();
-vec![("node.fast_disks", fast_disks.join(", ")),
+        let fast_disks: Vec<_> =
+            self.node.fast_disks.iter().map(|it| it.display().to_string()).collect();
+        vec![
+            ("node.fast_disks", fast_disks.join(", ")),
             ("s3.ignored_headers", names.join(", ")),
             ("s3.private_buckets", self.s3.private_buckets.to_string()),
             ("oidc.console_userinfo", self.oidc.console_userinfo.as_str().to_owned()),

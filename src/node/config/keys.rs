@@ -9,7 +9,7 @@ use serde::forward_to_deserialize_any;
 
 use super::audit::Audit;
 use super::classes::Classes;
-use super::extensions::{NodeExtensions, LimitsExtensions, RepairExtensions, S3Extensions};
+use super::extensions::{LimitsExtensions, NodeExtensions, RepairExtensions, S3Extensions};
 use super::index::Index;
 use super::ldap::Ldap;
 use super::oidc::Oidc;
@@ -42,7 +42,8 @@ pub(super) fn keys_of(section: &str) -> Option<&'static [&'static str]> {
 
 /// Returns the section and the name of each key that [`Config`] does not hold.
 pub(super) fn extension_keys() -> impl Iterator<Item = (&'static str, &'static str)> {
-    let extended = [("node", fields_of::<NodeExtensions>()),
+    let extended = [
+        ("node", fields_of::<NodeExtensions>()),
         ("s3", fields_of::<S3Extensions>()),
         ("oidc", fields_of::<OidcExtensions>()),
         ("limits", fields_of::<LimitsExtensions>()),

@@ -38,7 +38,7 @@ mod tests;
 pub use audit::Audit;
 pub use check::Fault;
 pub use classes::Classes;
-pub use extensions::{ExtendedConfig, NodeExtensions, Extensions, S3Extensions};
+pub use extensions::{ExtendedConfig, Extensions, NodeExtensions, S3Extensions};
 pub use fileless::{FilelessMode, StartingUser};
 pub(super) use generated::derived_admin_token;
 pub use generated::{CompletedConfig, GeneratedSettings, GeneratedSettingsError};

@@ -36,7 +36,8 @@ const NON_CONFIG_VARIABLES: [&str; 12] = [
 
 /// Keys that hold lists, for which an empty variable means an empty list. Any other empty variable
 /// counts as unset.
-const LIST_KEYS: [&str; 6] = ["disks", "fast_disks", "ignored_headers", "peers", "root_domains", "trusted_proxies"];
+const LIST_KEYS: [&str; 6] =
+    ["disks", "fast_disks", "ignored_headers", "peers", "root_domains", "trusted_proxies"];
 
 /// Maximum edit distance at which an unknown variable counts as a misspelling.
 const EDIT_DISTANCE_MAX: usize = 2;

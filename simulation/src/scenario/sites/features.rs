@@ -27,9 +27,9 @@ pub(super) enum Feature {
     /// The bucket also has key-value entries.
     Entries,
     Events,
-/// `STANDARD` uses fast disks, and a lifecycle rule moves objects to regular disks.
-FastDisks,
-Import,
+    /// `STANDARD` uses fast disks, and a lifecycle rule moves objects to regular disks.
+    FastDisks,
+    Import,
     Lifecycle,
     Locks,
     Multipart,
@@ -66,7 +66,8 @@ impl Features {
             (Feature::Encryption, true),
             (Feature::Entries, true),
             (Feature::Registers, true),
-            (Feature::Events, true), (Feature::FastDisks, seed.of("media").happens(400)),
+            (Feature::Events, true),
+            (Feature::FastDisks, seed.of("media").happens(400)),
             (Feature::Import, true),
             (Feature::Lifecycle, true),
             (Feature::Locks, versioning == Enabled),

@@ -14,9 +14,13 @@ use crate::entropy::Seed;
 impl Run {
     /// Restarts all nodes with a fast disk for `STANDARD`.
     pub(super) async fn add_fast_disks(&self) -> anyhow::Result<()> {
-        if !self.features.has(Feature::FastDisks) { return Ok(()); }
+        if !self.features.has(Feature::FastDisks) {
+            return Ok(());
+        }
         for site in &self.deployment.clusters {
-            for node in site.cluster.world().nodes() { site.cluster.set_media(node, Medium::Fast); }
+            for node in site.cluster.world().nodes() {
+                site.cluster.set_media(node, Medium::Fast);
+            }
             site.kill();
             site.start();
             site.cluster.all_up(SETTLE_TIMEOUT).await?;
@@ -37,7 +41,9 @@ impl Run {
 
     fn fast_disks(&self) -> Vec<SimDisk> {
         let mut disks = Vec::new();
-        for site in self.deployment.clusters.iter().filter(|_| self.features.has(Feature::FastDisks)) {
+        for site in
+            self.deployment.clusters.iter().filter(|_| self.features.has(Feature::FastDisks))
+        {
             let nodes = site.cluster.world().nodes();
             disks.extend(nodes.into_iter().filter_map(|node| site.cluster.disk_in_bay(node, 0)));
         }
@@ -47,7 +53,9 @@ impl Run {
     /// Fills some of the fast disks, so that their extents spill.
     pub(super) fn fill_fast_disks(&self, seed: Seed) {
         for (number, disk) in (0..).zip(self.fast_disks()) {
-            if seed.of("full fast disk").with(number).happens(400) { disk.fill_up(); }
+            if seed.of("full fast disk").with(number).happens(400) {
+                disk.fill_up();
+            }
         }
     }
 
@@ -71,7 +79,8 @@ impl Run {
                 let extents = Box::pin(node.catalog.kept_body(&bucket, &key)).await?.extents;
                 ensure!(
                     extents.iter().all(|it| Medium::of(it.extent.id) == expected),
-                    "{key:?} is in {class} at {}, but not on {expected} disks", site.name
+                    "{key:?} is in {class} at {}, but not on {expected} disks",
+                    site.name
                 );
             }
         }

@@ -102,7 +102,7 @@ impl Run {
         let (features, mut first, mut config) =
             (Features::draw(seed), plan.cluster(), Config::default());
         first.collection.lifecycle_day = DAY;
-first.bays = first.bays.max(features.has(Feature::FastDisks).into());
+        first.bays = first.bays.max(features.has(Feature::FastDisks).into());
         (config.packing.enabled, config.packing.age) = (features.has(Feature::Packing), DAY);
         let small = ClusterOptions { nodes: 1, spares: 0, code: None, ..first };
         let names = SITE_NAMES.into_iter().take(features.sites).chain(["backup"]);
@@ -127,7 +127,7 @@ first.bays = first.bays.max(features.has(Feature::FastDisks).into());
     async fn play(&self, seed: Seed, rounds: u64) -> anyhow::Result<()> {
         self.note(&format!("{:?} with {} nodes", self.features, self.plan.nodes));
         self.add_fast_disks().await?;
-Box::pin(self.set_up()).await.context("the setup failed")?;
+        Box::pin(self.set_up()).await.context("the setup failed")?;
         for round in 0..rounds {
             self.deployment.eventually(SETTLE_TIMEOUT, async || self.place_copies().await).await?;
             self.settle().await?;
@@ -165,8 +165,8 @@ Box::pin(self.set_up()).await.context("the setup failed")?;
             tasks.push(self.await_changes(first, seed.of("waits").with(member)).boxed_local());
         }
         self.fill_fast_disks(seed);
-join_all(tasks).await;
-self.free_fast_disks();
+        join_all(tasks).await;
+        self.free_fast_disks();
         phases::finish_membership_changes(&first.cluster, &plan).await?;
         if incident == Incident::Loss {
             self.destroy(&home, started);
@@ -178,7 +178,7 @@ self.free_fast_disks();
         }
         Box::pin(self.audit()).await?;
         self.deployment.eventually(SETTLE_TIMEOUT, async || self.audit_media().await).await?;
-if self.sites()[0].name == first.name {
+        if self.sites()[0].name == first.name {
             self.deployment
                 .eventually(SETTLE_TIMEOUT, async || self.audit_sets(first).await)
                 .await?;

@@ -101,14 +101,16 @@ impl Run {
 
     async fn set_rules(&self, home: &Site) -> anyhow::Result<()> {
         let mut rules = self.transition_rule();
-if self.features.has(Feature::Lifecycle) { rules += &format!(
+        if self.features.has(Feature::Lifecycle) {
+            rules += &format!(
                 "<Rule><Status>Enabled</Status><Filter><Prefix>{EXPIRING}</Prefix></Filter>\
                  <Expiration><Days>{EXPIRY_DAYS}</Days></Expiration><NoncurrentVersionExpiration>\
                  <NoncurrentDays>{NONCURRENT_DAYS}</NoncurrentDays>\
                  </NoncurrentVersionExpiration></Rule>"
             );
-            }
-if !rules.is_empty() { configure(home, ("lifecycle", "Lifecycle"), &rules).await?;
+        }
+        if !rules.is_empty() {
+            configure(home, ("lifecycle", "Lifecycle"), &rules).await?;
         }
         if self.features.has(Feature::Events) {
             let arn = add_target(home, Target::new("hook", format!("https://{WEBHOOK}/").parse()?))

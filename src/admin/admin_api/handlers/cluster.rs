@@ -22,8 +22,14 @@ pub(super) fn routes() -> Routes {
         .serve(endpoints::REWRAP, async |call| call.control.rewrap(call.input?).await)
         .serve(endpoints::RETIRE, async |call| call.control.retire(call.input?).await)
         .serve(endpoints::KEY_USAGE, async |call| call.control.key_usage(call.input?).await)
-        .serve(endpoints::DISKS, async |call| { let report = call.control.disks(None).await?; Ok(call.control.describe_disks(report)) })
-        .serve(endpoints::CHANGE_DISK, async |call| { let report = call.control.disks(Some(call.input?)).await?; Ok(call.control.describe_disks(report)) })
+        .serve(endpoints::DISKS, async |call| {
+            let report = call.control.disks(None).await?;
+            Ok(call.control.describe_disks(report))
+        })
+        .serve(endpoints::CHANGE_DISK, async |call| {
+            let report = call.control.disks(Some(call.input?)).await?;
+            Ok(call.control.describe_disks(report))
+        })
         .serve(endpoints::SECRET, async |call| call.control.secret(None).await)
         .serve(endpoints::CHANGE_SECRET, async |call| call.control.secret(Some(call.input?)).await)
         .serve(endpoints::LOSSES, async |call| call.control.losses(LossAction::Report).await)

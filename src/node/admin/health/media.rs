@@ -19,12 +19,15 @@ impl Node {
     pub fn media_findings(&self, peers: &[PeerState]) -> Vec<Finding> {
         let Some(layout) = self.membership.holder().current() else { return Vec::new() };
         let stores_data = |peer: &&PeerState| {
-            peer.liveness == Liveness::Up && layout.member(peer.node).is_some_and(|member| member.capacity.owns())
+            peer.liveness == Liveness::Up
+                && layout.member(peer.node).is_some_and(|member| member.capacity.owns())
         };
         let storing = peers.iter().filter(stores_data);
-        let nodes: Vec<_> = storing.filter_map(|peer| Some((name_of(peer), PublishedMedia::of(peer)?))).collect();
+        let nodes: Vec<_> =
+            storing.filter_map(|peer| Some((name_of(peer), PublishedMedia::of(peer)?))).collect();
         let in_use = StorageClass::ALL.map(|class| self.catalog.medium_of(class));
-        let mut findings: Vec<_> = self.catalog.disputed_media().into_iter().map(disputed_finding).collect();
+        let mut findings: Vec<_> =
+            self.catalog.disputed_media().into_iter().map(disputed_finding).collect();
         for medium in Medium::ALL {
             findings.extend(missing_finding(medium, &nodes).filter(|_| in_use.contains(&medium)));
             findings.extend(full_finding(medium, &nodes));
@@ -58,10 +61,14 @@ fn missing_finding(medium: Medium, nodes: &[(String, PublishedMedia)]) -> Option
     let lacking = nodes.iter().filter(|(_, node)| lacks_medium(node));
     let names: Vec<String> = lacking.map(|(name, _)| name.clone()).collect();
     let (list, key) = (abbreviated_list(&names), configuration_key(medium));
-    (!names.is_empty()).then(|| HealthCode::DiskMediumMissing.finding(
-        format!("no {medium} disk is in service on {list}, so other disks take its data"),
-        format!("on {list}: replace the failed disk, or add a disk to {key} and restart the node"),
-    ))
+    (!names.is_empty()).then(|| {
+        HealthCode::DiskMediumMissing.finding(
+            format!("no {medium} disk is in service on {list}, so other disks take its data"),
+            format!(
+                "on {list}: replace the failed disk, or add a disk to {key} and restart the node"
+            ),
+        )
+    })
 }
 
 fn full_finding(medium: Medium, nodes: &[(String, PublishedMedia)]) -> Option<Finding> {

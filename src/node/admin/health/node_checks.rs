@@ -29,7 +29,7 @@ impl Node {
         findings.extend(nodes.iter().filter_map(rebuilding_finding));
         findings.extend(nodes.iter().filter_map(no_vote_finding));
         findings.extend(disks::findings(peers));
-findings.extend(self.media_findings(peers));
+        findings.extend(self.media_findings(peers));
         findings.extend(peers.iter().filter_map(super::slow_disks::finding));
         findings.extend(self.site_findings());
         findings.extend(self.placement_findings());

@@ -94,12 +94,10 @@ impl Disks {
     #[must_use]
     pub fn take_rejection(&self) -> Option<PathBuf> {
         let mut logs = self.online_logs();
-// A full fast disk does not make the node full, because the regular disks take its writes.
-logs.retain(|log| !self.has_both_media() || self.medium_of(log.disk()) == Medium::Regular);
-let mut rejections: Vec<PathBuf> = logs
-            .iter()
-            .filter_map(|log| log.inner.headroom.take_rejection())
-            .collect();
+        // A full fast disk does not make the node full, because the regular disks take its writes.
+        logs.retain(|log| !self.has_both_media() || self.medium_of(log.disk()) == Medium::Regular);
+        let mut rejections: Vec<PathBuf> =
+            logs.iter().filter_map(|log| log.inner.headroom.take_rejection()).collect();
         rejections.pop()
     }
 

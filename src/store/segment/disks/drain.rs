@@ -189,7 +189,7 @@ impl Disks {
             return Ok(false);
         }
         guard.to.seal(extent, fragment, found.chunks, record).await?;
-self.note_sealed(key, guard.to.disk());
+        self.note_sealed(key, guard.to.disk());
         Ok(true)
     }
 
@@ -203,17 +203,17 @@ self.note_sealed(key, guard.to.disk());
     }
 
     /// Counts the extents left on a draining disk. If none are left, closes the disk's files. An
-/// empty disk that is retiring then becomes retired.
+    /// empty disk that is retiring then becomes retired.
     ///
     /// # Errors
     /// Returns an error if the metadata store fails.
     pub async fn settle(&self, disk: DiskId) -> Result<(), StoreError> {
         let before = self.with_slot(disk, |slot| slot.extents_left).flatten().unwrap_or(u64::MAX);
-let remaining = match self.extents_on(disk) {
-// The stored total is an estimate, so it replaces the scan only while it keeps falling.
-Some(estimate) if (1..before).contains(&estimate) => estimate,
-_ => self.blocking(move |disks| disks.count_extents(disk)).await?,
-};
+        let remaining = match self.extents_on(disk) {
+            // The stored total is an estimate, so it replaces the scan only while it keeps falling.
+            Some(estimate) if (1..before).contains(&estimate) => estimate,
+            _ => self.blocking(move |disks| disks.count_extents(disk)).await?,
+        };
         let _roster_guard = self.inner.roster_lock.lock().await;
         let is_written_to = (self.inner.routes.lock().values())
             .any(|route| matches!(route, Route::To(to) if *to == disk));

@@ -57,7 +57,8 @@ impl Disks {
         let fast_directories: BTreeSet<String> = directories.iter().cloned().collect();
         let named = &self.inner.dependencies.folders.named;
         let has_regular = named.iter().any(|name| !fast_directories.contains(name));
-        let misplaced = has_regular.then(|| Arc::new(MisplacedIndex::open(self.meta(), &fast_directories, boot)));
+        let misplaced = has_regular
+            .then(|| Arc::new(MisplacedIndex::open(self.meta(), &fast_directories, boot)));
         self.inner.media.get_or_init(|| Media { fast_directories, misplaced });
     }
 
@@ -99,8 +100,11 @@ impl Disks {
             return None;
         }
         let is_crowded = |log: &&SegmentLog| {
-            let (Ok(space), stats) = (log.inner.files.disk().space(), log.figures()) else { return false };
-            let compacted = DiskSpace { free: space.free.saturating_add(stats.dead_bytes), ..space };
+            let (Ok(space), stats) = (log.inner.files.disk().space(), log.figures()) else {
+                return false;
+            };
+            let compacted =
+                DiskSpace { free: space.free.saturating_add(stats.dead_bytes), ..space };
             // A different directory on the same file system reports the same size.
             space.total == home.total
                 && stats.live_bytes > 0
@@ -121,7 +125,12 @@ impl Disks {
     }
 
     /// Returns those of `logs` that should receive up to `bytes` that belong on `medium`.
-    pub(super) fn preferred_logs(&self, logs: Vec<SegmentLog>, medium: Medium, bytes: u64) -> Vec<SegmentLog> {
+    pub(super) fn preferred_logs(
+        &self,
+        logs: Vec<SegmentLog>,
+        medium: Medium,
+        bytes: u64,
+    ) -> Vec<SegmentLog> {
         if !self.has_both_media() {
             return logs;
         }

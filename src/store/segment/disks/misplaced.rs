@@ -20,7 +20,9 @@ use serde::{Deserialize, Serialize};
 use super::Disks;
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
-use crate::segment::index::{disk_in_chunks_key, extent_key, parse_chunks_key, parse_extent_key, sealed_runs};
+use crate::segment::index::{
+    disk_in_chunks_key, extent_key, parse_chunks_key, parse_extent_key, sealed_runs,
+};
 use crate::segment::{FragmentKey, StoredExtent};
 use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::env::UnixMillis;
@@ -76,10 +78,15 @@ pub(super) struct MisplacedIndex {
 }
 
 impl MisplacedIndex {
-    pub(super) fn open(meta: &dyn MetaStore, fast_directories: &BTreeSet<String>, boot: u64) -> Self {
+    pub(super) fn open(
+        meta: &dyn MetaStore,
+        fast_directories: &BTreeSet<String>,
+        boot: u64,
+    ) -> Self {
         // An unreadable summary must not prevent startup, because it only schedules work.
         let stored = meta.get(Family::Local, SUMMARY_KEY).ok().flatten();
-        let mut summary: Summary = stored.and_then(|row| decode_format(&row).ok()).unwrap_or_default();
+        let mut summary: Summary =
+            stored.and_then(|row| decode_format(&row).ok()).unwrap_or_default();
         if summary.fast_directories != *fast_directories || summary.boot.saturating_add(1) != boot {
             (summary.survey_from, summary.surveyed_at) = (None, None);
         }
@@ -110,7 +117,9 @@ type DiskMedia = BTreeMap<DiskId, Medium>;
 impl Disks {
     /// Notes that an extent was sealed on `disk`, if that can change the index.
     pub(super) fn note_sealed(&self, key: FragmentKey, disk: DiskId) {
-        let (Some(index), medium) = (self.misplaced_index(), Medium::of(key.extent)) else { return };
+        let (Some(index), medium) = (self.misplaced_index(), Medium::of(key.extent)) else {
+            return;
+        };
         if self.medium_of(disk) != medium || self.misplaced_bytes(medium) > 0 {
             index.note(key);
         }
@@ -143,7 +152,12 @@ impl Disks {
     /// # Errors
     /// Returns an error if the metadata store cannot be read.
     #[doc(hidden)]
-    pub async fn misplaced(&self, medium: Medium, from: Option<ExtentId>, max: usize) -> Result<(Vec<StoredExtent>, Option<ExtentId>), StoreError> {
+    pub async fn misplaced(
+        &self,
+        medium: Medium,
+        from: Option<ExtentId>,
+        max: usize,
+    ) -> Result<(Vec<StoredExtent>, Option<ExtentId>), StoreError> {
         let Some(index) = self.misplaced_index().cloned() else { return Ok((Vec::new(), None)) };
         self.blocking(move |disks| {
             let (keys, next) = list_entries(disks.meta(), medium, from, max)?;
@@ -167,7 +181,11 @@ impl Disks {
     /// # Errors
     /// Returns an error if the metadata store fails.
     #[doc(hidden)]
-    pub async fn update_misplaced(&self, now: UnixMillis, interval: Duration) -> Result<bool, StoreError> {
+    pub async fn update_misplaced(
+        &self,
+        now: UnixMillis,
+        interval: Duration,
+    ) -> Result<bool, StoreError> {
         let Some(index) = self.misplaced_index().cloned() else { return Ok(false) };
         let mut summary = index.summary.lock().clone();
         let mut keys = std::mem::take(&mut *index.noted.lock());
@@ -206,7 +224,11 @@ fn classify(media: &DiskMedia, chunks_key: &[u8]) -> Option<(FragmentKey, bool)>
 }
 
 /// Returns the length of an extent if the chunk index shows that the extent is misplaced.
-fn misplaced_length(meta: &dyn MetaStore, media: &DiskMedia, key: FragmentKey) -> Result<Option<u64>, StoreError> {
+fn misplaced_length(
+    meta: &dyn MetaStore,
+    media: &DiskMedia,
+    key: FragmentKey,
+) -> Result<Option<u64>, StoreError> {
     let mut length = None;
     meta.scan(Family::Chunks, &KeyRange::prefix(extent_key(key)), &mut |chunks_key, row| {
         if let Some((_, true)) = classify(media, chunks_key) {
@@ -225,7 +247,12 @@ fn range_from(prefix: &[u8], from: Option<ExtentId>) -> KeyRange {
 }
 
 /// Returns up to `max` entries of the index, and the start of the next page.
-fn list_entries(meta: &dyn MetaStore, medium: Medium, from: Option<ExtentId>, max: usize) -> Result<(Vec<FragmentKey>, Option<ExtentId>), StoreError> {
+fn list_entries(
+    meta: &dyn MetaStore,
+    medium: Medium,
+    from: Option<ExtentId>,
+    max: usize,
+) -> Result<(Vec<FragmentKey>, Option<ExtentId>), StoreError> {
     let mut keys = Vec::new();
     meta.scan(Family::Local, &range_from(prefix(medium), from), &mut |key, _| {
         keys.extend(key.strip_prefix(prefix(medium)).and_then(parse_extent_key));
@@ -238,14 +265,20 @@ fn list_entries(meta: &dyn MetaStore, medium: Medium, from: Option<ExtentId>, ma
 
 /// Adds the extents of one page that either index shows as misplaced to `keys`. Returns the start
 /// of the next page.
-fn survey_page(meta: &dyn MetaStore, media: &DiskMedia, from: Option<ExtentId>, keys: &mut BTreeSet<FragmentKey>) -> Result<Option<ExtentId>, StoreError> {
+fn survey_page(
+    meta: &dyn MetaStore,
+    media: &DiskMedia,
+    from: Option<ExtentId>,
+    keys: &mut BTreeSet<FragmentKey>,
+) -> Result<Option<ExtentId>, StoreError> {
     let mut rows = Vec::new();
     meta.scan(Family::Chunks, &range_from(&[], from), &mut |chunks_key, _| {
         rows.extend(classify(media, chunks_key));
         if rows.len() > SURVEY_PAGE_ROWS { Visit::Stop } else { Visit::Next }
     })?;
     let mut next = rows.get(SURVEY_PAGE_ROWS).map(|(key, _)| key.extent);
-    let mut found: Vec<_> = rows.into_iter().filter_map(|(key, is_misplaced)| is_misplaced.then_some(key)).collect();
+    let mut found: Vec<_> =
+        rows.into_iter().filter_map(|(key, is_misplaced)| is_misplaced.then_some(key)).collect();
     for medium in Medium::ALL {
         let (listed, after) = list_entries(meta, medium, from, SURVEY_PAGE_ROWS)?;
         found.extend(listed);
@@ -256,7 +289,12 @@ fn survey_page(meta: &dyn MetaStore, media: &DiskMedia, from: Option<ExtentId>, 
 }
 
 /// Corrects the entries of `keys` and the totals in one write.
-fn store_differences(meta: &dyn MetaStore, media: &DiskMedia, keys: BTreeSet<FragmentKey>, summary: &mut Summary) -> Result<(), StoreError> {
+fn store_differences(
+    meta: &dyn MetaStore,
+    media: &DiskMedia,
+    keys: BTreeSet<FragmentKey>,
+    summary: &mut Summary,
+) -> Result<(), StoreError> {
     let mut batch = Batch::new();
     for key in keys {
         let medium = Medium::of(key.extent);

@@ -36,8 +36,8 @@ mod slot;
 mod write;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
@@ -128,8 +128,8 @@ struct Inner {
     /// The free space of the disk that holds the metadata store.
     metadata_headroom: Arc<Headroom>,
     limit: CapacityLimit,
-/// The fast disks, if the node has any.
-media: OnceLock<media::Media>,
+    /// The fast disks, if the node has any.
+    media: OnceLock<media::Media>,
     /// Whether any node in the cluster is full.
     is_reclaim_urgent: AtomicBool,
     /// The age at which dead chunks are overwritten with zeros.
@@ -223,7 +223,8 @@ impl Disks {
             routes: Mutex::default(),
             reads: Mutex::default(),
             metadata_headroom,
-            limit: CapacityLimit::default(), media: OnceLock::new(),
+            limit: CapacityLimit::default(),
+            media: OnceLock::new(),
             is_reclaim_urgent: AtomicBool::new(false),
             zero_after: Mutex::default(),
             roster_lock: tokio::sync::Mutex::default(),

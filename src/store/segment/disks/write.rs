@@ -88,8 +88,8 @@ impl Disks {
         let key = FragmentKey { extent, fragment };
         let route = self.end_route(key).map_or_else(|| self.new_route(key), Ok)?;
         let log = self.log_of(key, route)?;
-let sealed = log.seal(extent, fragment, chunks, record).await;
-self.note_sealed(key, log.disk());
+        let sealed = log.seal(extent, fragment, chunks, record).await;
+        self.note_sealed(key, log.disk());
         sealed.inspect_err(|error| self.trigger_probe(error))
     }
 
@@ -110,24 +110,23 @@ self.note_sealed(key, log.disk());
         }
         self.inner.limit.check(self.source)?;
         let bytes = chunks.iter().map(|(_, payload)| saturating_u64(payload.len())).sum();
-self.inner.limit.add(bytes);
+        self.inner.limit.add(bytes);
         if let DiskTopology::Single(log) = &self.inner.topology {
             return log.with_source(self.source).put_whole(extent, fragment, chunks, record).await;
         }
         let first = self.choose_log(extent, bytes, None)?;
         let written = first.put_whole(extent, fragment, chunks.clone(), record.clone()).await;
-self.note_sealed(key, first.disk());
-match written {
+        self.note_sealed(key, first.disk());
+        match written {
             // These errors are not caused by the disk, so another disk would not help.
             done @ (Ok(()) | Err(StoreError::Damaged { .. } | StoreError::Stopping)) => done,
             Err(error) => {
                 self.trigger_probe(&error);
-                let other = self
-                    .choose_log(extent, bytes, Some(first.disk()))
-                    .map_err(|_| error)?;
+                let other =
+                    self.choose_log(extent, bytes, Some(first.disk())).map_err(|_| error)?;
                 other.put_whole(extent, fragment, chunks, record).await?;
-self.note_sealed(key, other.disk());
-Ok(())
+                self.note_sealed(key, other.disk());
+                Ok(())
             }
         }
     }
@@ -147,7 +146,7 @@ Ok(())
             DiskTopology::Multiple(shared_index) => shared_index,
         };
         self.note_deleted(FragmentKey { extent, fragment }, batch);
-// Delete the extent from every disk, because it may move before the batch is written.
+        // Delete the extent from every disk, because it may move before the batch is written.
         let slots = self.inner.slots.read();
         for slot in slots.iter().filter(|slot| slot.entry.role != Role::Retired) {
             shared_index.evict(FragmentKey { extent, fragment }, slot.id, batch);
@@ -171,8 +170,11 @@ Ok(())
     }
 
     /// Selects a log for up to `bytes` of `extent`, ignoring the disk `excluded`. If all disks are
-/// full, returns a log that will reject the write as full.
-pub(super) fn choose_log(&self, extent: ExtentId, bytes: u64,
+    /// full, returns a log that will reject the write as full.
+    pub(super) fn choose_log(
+        &self,
+        extent: ExtentId,
+        bytes: u64,
         excluded: Option<DiskId>,
     ) -> Result<SegmentLog, StoreError> {
         if let DiskTopology::Single(log) = &self.inner.topology {
@@ -180,7 +182,7 @@ pub(super) fn choose_log(&self, extent: ExtentId, bytes: u64,
         }
         let mut logs = self.writable_logs();
         logs.retain(|log| Some(log.disk()) != excluded);
-let logs = self.preferred_logs(logs, Medium::of(extent), bytes);
+        let logs = self.preferred_logs(logs, Medium::of(extent), bytes);
         let free_bytes: Vec<u64> =
             logs.iter().map(|log| log.inner.headroom.available(self.source)).collect();
         logs.into_iter()
@@ -203,8 +205,8 @@ let logs = self.preferred_logs(logs, Medium::of(extent), bytes);
 
     fn new_route(&self, key: FragmentKey) -> Result<Route, StoreError> {
         // A streamed extent cannot change its disk, so all unfinished extents must fit on that disk.
-let bytes = saturating_u64(self.inner.routes.lock().len() + 1) * STREAMED_BYTES_MAX;
-Ok(match self.inner.limit.check(self.source) {
+        let bytes = saturating_u64(self.inner.routes.lock().len() + 1) * STREAMED_BYTES_MAX;
+        Ok(match self.inner.limit.check(self.source) {
             Ok(()) => Route::To(self.choose_log(key.extent, bytes, None)?.disk()),
             Err(error) => Route::Rejected(error),
         })
