@@ -1,7 +1,10 @@
 //! Cluster-wide counts of degraded, unreadable and lost objects.
 //!
-//! Each index shard, or each range of a split shard, is scanned in the background by the first
-//! running node in its preference list.
+//! Each index shard, or each range of a split shard, is counted by the first running node in its
+//! preference list. That node uses stored totals (`count`), and examines the objects that the fetch
+//! queues name (`missing`). It reads all objects only if an outage exceeds what their write quorum
+//! can spare (`exposure`), if data may have been destroyed (`search_duty`), and in the paced
+//! `verification`.
 //!
 //! `quorate status` gathers the counts of all nodes, together with their records of shards that
 //! lost all replicas.
@@ -20,11 +23,16 @@
 //! - *The node that recorded a loss fails.* The record of the loss survives, because each member
 //!   forwards its loss records to the next member.
 
+mod count;
+mod exposure;
 mod listing;
+mod missing;
 mod monitor;
 mod range_tally;
 mod scanner;
+mod search_duty;
 mod tally;
+mod verification;
 
 pub use listing::{InvalidCursor, ListCursor, ListPage, ListQuery};
 pub use monitor::{ClusterObjects, Evidence, OBJECT_HEALTH_SERVICE, ObjectMonitor};

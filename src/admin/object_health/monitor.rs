@@ -1,6 +1,5 @@
 //! The object monitor: its state, the requests between nodes, and the acknowledgement of losses.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,12 +12,14 @@ use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{Clock, Monotonic, deadline_in, log, timeout_at};
 use quorate_base::ring::Layout;
 use quorate_base::types::NodeId;
+use quorate_blob::ObjectName;
 use quorate_catalog::Catalog;
 use quorate_cluster::membership::{Gossip, Liveness};
 use quorate_cluster::tables::ReplicationError;
 use quorate_network::net::{HandlerError, Message, ServiceId, call_large};
 use quorate_registry::{LossRecords, ShardId};
 
+use super::missing::MissingReports;
 use super::range_tally::{RangeCounts, RangeTally};
 use super::scanner::ScanState;
 use super::tally::Tally;
@@ -53,6 +54,8 @@ enum Request {
     Report { evidence: Evidence },
     /// Merges these loss records durably.
     StoreLosses { losses: LossRecords },
+/// Reports objects whose data `node` lacks. Earlier releases reject this, and scan instead.
+Missing { node: NodeId, objects: Vec<ObjectName> },
 }
 
 /// Object counts and loss records, of one node or of the cluster.
@@ -79,6 +82,7 @@ pub struct ObjectMonitor {
     pub(super) catalog: Catalog,
     pub(super) gossip: Arc<dyn Gossip>,
     pub(super) state: Mutex<ScanState>,
+pub(super) missing: Mutex<MissingReports>,
     /// Signal that wakes the scanner when a request arrives.
     pub(super) wake: Arc<Notify>,
     /// The sequence number of the last request that the scanner has served.
@@ -90,8 +94,8 @@ impl ObjectMonitor {
     /// Creates a monitor for `catalog`. Scanning begins when its worker is started.
     #[must_use]
     pub fn new(catalog: Catalog, gossip: Arc<dyn Gossip>) -> Arc<Self> {
-        let (state, wake, cached) = <_>::default();
-        Arc::new(Self { catalog, gossip, state, wake, served: watch::Sender::new(0), cached })
+        let (state, missing, wake, cached) = <_>::default();
+        Arc::new(Self { catalog, gossip, state, missing, wake, served: watch::Sender::new(0), cached })
     }
 
     pub(super) fn clock(&self) -> &dyn Clock {
@@ -102,20 +106,13 @@ impl ObjectMonitor {
         self.catalog.coordinator().context().node
     }
 
-    /// Returns the members that this node sees as down.
-    pub(super) fn down_members(&self, layout: &Layout) -> BTreeSet<NodeId> {
-        let peers = self.catalog.coordinator().peers();
-        let members = layout.members().iter().map(|member| member.node);
-        members
-            .filter(|node| *node != self.local_node() && peers.liveness(*node) != Liveness::Up)
-            .collect()
-    }
+
 
     /// Returns the other members that are up, in layout order.
     pub(super) fn live_peers(&self, layout: &Layout) -> Vec<NodeId> {
-        let down = self.down_members(layout);
+        let coordinator = self.catalog.coordinator();
         let members = layout.members().iter().map(|member| member.node);
-        members.filter(|node| *node != self.local_node() && !down.contains(node)).collect()
+        members.filter(|node| *node != self.local_node() && coordinator.is_live(*node)).collect()
     }
 
     /// Gathers the counts and loss records of all members that are up. In a small cluster, the scan
@@ -195,6 +192,9 @@ impl ObjectMonitor {
         self.call(peer, &Request::StoreLosses { losses }).await.is_some()
     }
 
+/// Sends the names of objects whose data this node lacks. The next report replaces a lost one.
+pub(super) async fn send_missing(&self, peer: NodeId, objects: Vec<ObjectName>) { self.call(peer, &Request::Missing { node: self.local_node(), objects }).await; }
+
     async fn call(&self, peer: NodeId, request: &Request) -> Option<NodeReport> {
         let message = Message::from(encode_message(request).ok()?);
         let transport = &**self.catalog.coordinator().transport();
@@ -216,10 +216,9 @@ impl ObjectMonitor {
     }
 
     async fn local_report(&self, evidence: Evidence) -> Result<NodeReport, ReplicationError> {
-        let layout = self.catalog.coordinator().layout()?;
-        let down = self.down_members(&layout);
+        let assignment = self.catalog.assignment().map_err(|_| ReplicationError::NoLayout)?;
         let (request, is_slow) =
-            self.state.lock().request(&down, evidence, self.clock().monotonic());
+            self.state.lock().request(assignment.down(), evidence, self.clock().monotonic());
         self.wake.notify_one();
         if !is_slow {
             let mut served = self.served.subscribe();
@@ -240,6 +239,7 @@ impl ObjectMonitor {
             .map_err(|error| HandlerError::Refused(error.to_string()))?;
         let response = match request {
             Request::Report { evidence } => self.local_report(evidence).await,
+Request::Missing { node, objects } => { self.missing.lock().insert(node, objects, self.clock().monotonic()); Ok(NodeReport::default()) }
             Request::StoreLosses { losses } => {
                 let stored = self.catalog.registry().update_losses(|it| it.merge(&losses)).await;
                 stored.map(|()| NodeReport::default())

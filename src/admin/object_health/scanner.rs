@@ -1,24 +1,31 @@
-//! The background scan of this node's index shards, its schedule, and the forwarding of loss
-//! records.
+//! The object health worker. It watches the cluster, decides when to count this node's objects,
+//! and forwards the loss records.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use prometheus::{IntGauge, IntGaugeVec};
+use serde::{Deserialize, Serialize};
 
-use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics};
-use quorate_base::ring::{Layout, LayoutVersion, Partition, ShardSegment};
+use quorate_base::codec::{Format, decode_format, encode_format};
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, log, metrics};
+use quorate_base::ring::{Layout, LayoutVersion, ShardSegment};
 use quorate_base::types::NodeId;
-use quorate_catalog::{InspectError, ShardCursor};
-use quorate_cluster::membership::facts;
-use quorate_cluster::tables::{ReplicaSet, ReplicationError};
-use quorate_registry::{BucketRecord, LossRecords, ShardId};
+use quorate_catalog::Assignment;
+use quorate_cluster::membership::{PeerState, facts};
+use quorate_cluster::tables::ReplicationError;
+use quorate_registry::{LossRecords, ShardId, bucket_of};
+use quorate_store::{Batch, Family};
 
+use super::count::{Count, Searched};
+use super::missing::REPORTED_MAX;
 use super::monitor::{Evidence, ObjectMonitor, SCAN_WAIT};
 use super::range_tally::RangeTally;
-use super::tally::{ShardTally, Tally};
+use super::search_duty::{DUTY_FACT, SearchDuties};
+use super::tally::Tally;
+use super::verification::{Verification, VerificationCursor};
 
 static OBJECTS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     metrics::gauges(
@@ -42,36 +49,67 @@ static LOST_SHARDS: LazyLock<IntGauge> = LazyLock::new(|| {
 /// to.
 const UNFETCHABLE_FACT: &str = "unfetchable";
 
+/// The gossip key whose value is non-empty while a node lacks more extents than it reports.
+const BACKLOG_FACT: &str = "fetch_backlog";
+
+/// The key of the [`DurableState`] in [`Family::Local`].
+const STATE_KEY: &[u8] = b"health/state";
+
 /// Interval at which the scanner checks whether a scan is due. It is also the shortest pause
 /// between unrequested scans.
 const TICK: Duration = Duration::from_secs(5);
 
-/// After a scan that found problems, the scanner pauses for this many times the scan's duration.
+/// The pause after a count that found problems, as a multiple of the count's duration.
 const PAUSE_FACTOR: u32 = 4;
 
-/// Minimum pause after a clean scan of a stable cluster. The pause is also at least
-/// [`ROUTINE_PAUSE_FACTOR`] times the scan's duration.
-const ROUTINE_PAUSE: Duration = Duration::from_secs(600);
+/// The pause after work that found nothing, as a multiple of its duration.
 const ROUTINE_PAUSE_FACTOR: u32 = 100;
 
-/// Time for which a scan runs at full speed. After that, the scan sleeps for as long as it works.
-const UNTHROTTLED_TIME: Duration = SCAN_WAIT;
+/// The longest pause between two reads of the fetch queue.
+const QUEUE_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// Interval at which unchanged loss records are forwarded again, in case the receiver was rebuilt.
 const FORWARD_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The cluster state that the scanner watches. A change means that data may have been lost or
-/// restored. The state rarely changes, and each change starts a scan immediately.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Conditions {
+/// The cluster state on which the result of a search depends.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Causes {
     /// The layout version that started the last plan, and whether that plan is still running.
     plan: (Option<LayoutVersion>, bool),
     /// For each node: its id, its boot count, and three flags (serving, being rebuilt, failing to
     /// fetch referenced extents).
     nodes: Vec<(NodeId, u32, [bool; 3])>,
-    /// The ranges that this node scans.
-    ranges: Vec<ShardSegment>,
+    down: BTreeSet<NodeId>,
+    /// The members that are down or have a backlog of fetches.
+    pub(super) impaired: BTreeSet<NodeId>,
 }
+
+/// The cluster state that the scanner watches. Each change starts a count immediately.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Conditions {
+    pub(super) causes: Arc<Causes>,
+    layout: Option<LayoutVersion>,
+    /// Whether data may be lost, so that every segment must be searched.
+    pub(super) is_search_owed: bool,
+}
+
+/// The state that survives a restart.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct DurableState {
+    pub(super) duties: SearchDuties,
+    verification: VerificationCursor,
+}
+
+impl Format for DurableState {
+    const NAME: &'static str = "object health state";
+    const NUMBER: u16 = 1;
+}
+
+fn is_set(peer: &PeerState, fact: &str) -> bool { peer.facts.get(fact).is_some_and(|value| !value.is_empty()) }
+
+/// The reason to count although the conditions are unchanged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Prompt { Tick, Request }
 
 struct FinishedScan {
     conditions: Conditions,
@@ -145,51 +183,191 @@ impl ScanState {
         tally
     }
 
-    /// Returns whether a scan should start. After a scan that found problems, the pause is at least
-    /// `min_pause`.
-    fn is_due(&self, conditions: &Conditions, min_pause: Duration, now: Monotonic) -> bool {
-        let Some(last) = self.finished.as_ref().filter(|it| it.conditions == *conditions) else {
-            return true;
-        };
-        let is_stable =
-            self.down.is_empty() && self.result.is_clean() && self.evidence == Evidence::None;
-        let pause = match is_stable {
-            true => ROUTINE_PAUSE.max(last.duration.saturating_mul(ROUTINE_PAUSE_FACTOR)),
-            false => min_pause.max(last.duration.saturating_mul(PAUSE_FACTOR)),
-        };
-        now.since(last.ended) >= pause
+/// Returns the tally of the running count, unless that count was aborted.
+pub(super) fn running_tally(&mut self, down: &BTreeSet<NodeId>, generation: u64) -> Option<&mut RangeTally> {
+self.set_down(down);
+self.running.as_mut().filter(|_| self.generation == generation).map(|(_, tally)| tally)
+}
+
+/// Shows `found` until the running count ends.
+pub(super) fn raise_result(&mut self, found: &RangeTally) { self.result.raise_to(found); }
+
+/// Returns whether a count should start. `suspects` is the number of objects and segments that
+/// are reported to lack data.
+fn is_due(&self, conditions: &Conditions, prompt: Prompt, suspects: usize, now: Monotonic) -> bool {
+let Some(last) = self.finished.as_ref().filter(|it| it.conditions == *conditions) else { return true; };
+let is_stable = conditions.causes.impaired.is_empty() && self.result.is_clean() && self.evidence == Evidence::None && suspects == 0;
+let pause = match (prompt, is_stable) {
+(Prompt::Tick, true) => return false,
+(Prompt::Request, true) => last.duration.saturating_mul(ROUTINE_PAUSE_FACTOR),
+(Prompt::Tick, false) => TICK.max(last.duration.saturating_mul(PAUSE_FACTOR)),
+(Prompt::Request, false) => last.duration.saturating_mul(PAUSE_FACTOR),
+};
+now.since(last.ended) >= pause
     }
 }
 
 /// The state of the worker.
-struct Scanner {
-    monitor: Arc<ObjectMonitor>,
-    /// Whether [`UNFETCHABLE_FACT`] is set.
-    has_unfetchable: bool,
+pub(super) struct Scanner {
+pub(super) monitor: Arc<ObjectMonitor>,
+pub(super) conditions: Conditions,
+pub(super) durable: DurableState,
+/// The value of `durable` on disk.
+stored: DurableState,
+/// The segments that need no further search under the current [`Causes`].
+pub(super) searched: BTreeMap<ShardSegment, Searched>,
+/// The segments that every count searches until their data is complete.
+pub(super) suspects: BTreeSet<ShardSegment>,
+verification: Verification,
+/// The earliest time at which the fetch queue is read again.
+next_tick: Monotonic,
+/// The gossip facts that were last published.
+published: BTreeMap<&'static str, String>,
+/// The number of lost objects in the last complete count.
+lost: u64,
     /// The loss records that were last forwarded, with their receiver and the time of sending.
     forwarded: Option<(LossRecords, NodeId, Monotonic)>,
 }
 
 impl Scanner {
-    async fn step(&mut self) -> NextStep {
-        let next = NextStep::called(&self.monitor.wake).within(TICK);
-        let request = self.monitor.state.lock().requests;
-        let Ok(layout) = self.monitor.catalog.coordinator().layout() else { return next };
-        self.publish_unfetchable();
-        let min_pause = if request > *self.monitor.served.borrow() { Duration::ZERO } else { TICK };
-        if !self.monitor.scan_if_due(&layout, min_pause).await {
-            return NextStep::now();
-        }
-        self.monitor.served.send_replace(request);
-        next.with_error_of(&self.forward_losses(&layout).await)
+async fn step(&mut self) -> NextStep {
+let next = NextStep::called(&self.monitor.wake).within(TICK);
+let request = self.monitor.state.lock().requests;
+let Ok(assignment) = self.monitor.catalog.assignment() else { return next };
+let is_tick = self.is_tick_due();
+self.observe(&assignment).await;
+let prompt = if request > *self.monitor.served.borrow() { Prompt::Request } else { Prompt::Tick };
+let is_ready = self.monitor.catalog.registry().unready().is_none();
+if is_ready && Box::pin(self.count_if_due(&assignment, prompt)).await.is_none() { return NextStep::now(); }
+self.monitor.served.send_replace(request);
+if is_ready && is_tick { Box::pin(self.verify(&assignment)).await; }
+let stored = self.store_state().await;
+next.with_error_of(&self.forward_losses(assignment.layout()).await.and(stored))
     }
 
-    fn publish_unfetchable(&mut self) {
-        let has_unfetchable = self.monitor.catalog.blobs().unfetchable_extents() > 0;
-        if std::mem::replace(&mut self.has_unfetchable, has_unfetchable) != has_unfetchable {
-            let value = if has_unfetchable { "yes" } else { "" };
-            self.monitor.gossip.publish(UNFETCHABLE_FACT, value.to_owned());
-        }
+pub(super) fn is_tick_due(&self) -> bool { self.monitor.clock().monotonic() >= self.next_tick }
+
+fn publish(&mut self, fact: &'static str, value: &str) {
+let published = self.published.entry(fact).or_default();
+if published != value {
+value.clone_into(published);
+self.monitor.gossip.publish(fact, value.to_owned());
+}
+}
+
+/// Reports the data that this node lacks, and updates the conditions.
+pub(super) async fn observe(&mut self, assignment: &Assignment) {
+let (monitor, layout) = (Arc::clone(&self.monitor), assignment.layout());
+if self.is_tick_due() { Box::pin(self.report_queue(assignment)).await; }
+let has_unfetchable = monitor.catalog.blobs().unfetchable_extents() > 0;
+self.publish(UNFETCHABLE_FACT, if has_unfetchable { "yes" } else { "" });
+let (mut peers, rebalance) = (monitor.gossip.peers(), layout.course());
+peers.retain(|peer| layout.member(peer.node).is_some() && !rebalance.is_out(peer.node));
+self.durable.duties.observe(monitor.local_node(), layout, &peers);
+if let Err(error) = self.store_state().await { log::debug!(%error, "failed to store the state of object health"); }
+let down = assignment.down().clone();
+// The data that a plan moves is still on its former replicas.
+let is_only_moving = rebalance.goal.is_some() && down.is_empty();
+let behind = peers.iter().filter(|peer| is_set(peer, BACKLOG_FACT) && !is_only_moving);
+let flags = [facts::ZONE, facts::REBUILDING, UNFETCHABLE_FACT];
+let causes = Arc::new(Causes {
+plan: (rebalance.history.last().map(|commit| commit.version), rebalance.goal.is_some()),
+nodes: peers.iter().map(|it| (it.node, it.boot, flags.map(|fact| is_set(it, fact)))).collect(),
+impaired: behind.map(|peer| peer.node).chain(down.iter().copied()).collect(),
+down,
+});
+if causes != self.conditions.causes { self.searched.clear(); }
+let is_search_owed = self.durable.duties.is_search_owed() || peers.iter().any(|peer| is_set(peer, UNFETCHABLE_FACT));
+self.conditions = Conditions { causes, layout: Some(layout.version()), is_search_owed };
+}
+
+async fn report_queue(&mut self, assignment: &Assignment) {
+let monitor = Arc::clone(&self.monitor);
+let started = monitor.clock().monotonic();
+let queued = monitor.catalog.blobs().prober().queued_objects(REPORTED_MAX).await;
+let (objects, is_complete) = queued.unwrap_or_else(|error| {
+log::debug!(%error, "failed to read the fetch queue");
+(BTreeSet::new(), false)
+});
+// An empty queue is slow to read until its deleted entries are compacted.
+let factor = if objects.is_empty() { ROUTINE_PAUSE_FACTOR } else { 1 };
+let pause = monitor.clock().monotonic().since(started).saturating_mul(factor);
+self.next_tick = deadline_in(monitor.clock(), pause.clamp(TICK, QUEUE_PAUSE_MAX));
+self.publish(BACKLOG_FACT, if is_complete { "" } else { "yes" });
+monitor.report_missing(assignment, objects).await;
+}
+
+/// Publishes this node's search duty, and stores the durable state if it has changed.
+async fn store_state(&mut self) -> Result<(), ReplicationError> {
+let duty = serde_json::to_string(&self.durable.duties.own).unwrap_or_default();
+self.publish(DUTY_FACT, &duty);
+if self.durable != self.stored {
+let encoded = encode_format(&self.durable).map_err(|error| ReplicationError::Damaged(error.to_string()))?;
+let mut batch = Batch::new();
+batch.put(Family::Local, STATE_KEY, encoded);
+self.monitor.catalog.coordinator().replica().rows().commit(batch).await?;
+self.stored.clone_from(&self.durable);
+}
+Ok(())
+}
+
+/// Advances the verification, unless known problems would only be found again.
+async fn verify(&mut self, assignment: &Assignment) {
+if !self.monitor.state.lock().result.is_clean() { return; }
+let cursor = &mut self.durable.verification;
+match self.verification.step(&self.monitor.catalog, assignment, cursor).await {
+Ok(suspects) => self.suspects.extend(suspects),
+Err(error) => log::debug!(%error, "failed to list the shards to verify"),
+}
+}
+
+/// Replaces each suspect segment with the segments that now contain its keys on this node.
+fn update_suspects(&mut self, assignment: &Assignment) {
+let registry = self.monitor.catalog.registry();
+for old in std::mem::take(&mut self.suspects) {
+let exists = bucket_of(&old.routing).is_some_and(|id| !registry.is_deleted(id));
+let is_part = |it: &ShardSegment| exists && it.start >= old.start && old.end.as_ref().is_none_or(|end| it.start < *end);
+self.suspects.extend(assignment.led_segments(&old.routing).into_iter().filter(is_part));
+}
+}
+
+/// Runs a count if one is due. Returns `None` if it was aborted because a node went down or
+/// returned.
+async fn count_if_due(&mut self, assignment: &Arc<Assignment>, prompt: Prompt) -> Option<()> {
+self.update_suspects(assignment);
+let (monitor, conditions) = (Arc::clone(&self.monitor), self.conditions.clone());
+let started = monitor.clock().monotonic();
+let reported = monitor.missing.lock().objects(started);
+let (generation, evidence) = {
+let mut state = monitor.state.lock();
+state.set_down(assignment.down());
+if !state.is_due(&conditions, prompt, reported.len() + self.suspects.len(), started) { return Some(()); }
+// The last result stays visible during the count, but it no longer describes every object.
+let is_outdated = state.finished.as_ref().is_some_and(|it| it.conditions != conditions);
+state.result.base.is_partial |= is_outdated;
+state.running = Some((started, RangeTally::default()));
+(state.generation, std::mem::replace(&mut state.evidence, Evidence::None))
+};
+let mut count = Count {
+missing: Box::pin(monitor.examine_missing(assignment, reported)).await,
+assignment: Arc::clone(assignment), started, generation, evidence,
+is_requested: prompt == Prompt::Request, is_unresolved: false,
+};
+Box::pin(self.count_all(&mut count)).await?;
+let mut state = monitor.state.lock();
+let (_, tally) = state.running.take().filter(|_| state.generation == generation)?;
+let is_rebuilding = conditions.causes.nodes.iter().any(|(_, _, [_, rebuilds, _])| *rebuilds);
+if conditions.is_search_owed && conditions == self.conditions && !count.is_unresolved && !is_rebuilding {
+self.durable.duties.own.owes_search = false;
+}
+let (total, ended) = (tally.total(), monitor.clock().monotonic());
+if total.lost() > std::mem::replace(&mut self.lost, total.lost()) {
+log::error!(objects = total.lost(), "found objects whose data is lost; run 'quorate object list --lost'");
+}
+state.result = tally;
+state.finished = Some(FinishedScan { conditions, ended, duration: ended.since(started) });
+export(&total);
+Some(())
     }
 
     /// Forwards the loss records to the next member that is up, so that they eventually reach every
@@ -222,154 +400,25 @@ impl ObjectMonitor {
     #[must_use]
     pub fn worker(self: &Arc<Self>) -> Worker {
         let step: Step<Scanner> = |scanner| scanner.step().map(Some).boxed();
-        let scanner =
-            Scanner { monitor: Arc::clone(self), has_unfetchable: false, forwarded: None };
+        let stored = self.catalog.coordinator().replica().rows().get(Family::Local, STATE_KEY);
+let stored: DurableState = stored.ok().flatten().and_then(|it| decode_format(&it).ok()).unwrap_or_default();
+let (conditions, searched, suspects, verification, published) = <_>::default();
+let scanner = Scanner { monitor: Arc::clone(self), conditions, durable: stored.clone(), stored, searched, suspects, verification,
+next_tick: self.clock().monotonic(), published, lost: 0, forwarded: None };
         Worker::new("object health", NextStep::called(&self.wake).within(TICK), scanner, step)
     }
 
-    /// Returns whether this node scans the index rows in `partition`.
-    fn is_scanner(&self, layout: &Layout, partition: Partition, down: &BTreeSet<NodeId>) -> bool {
-        let nodes = ReplicaSet::of(layout, partition);
-        let members = layout.members().iter().map(|member| &member.node);
-        let scanner = nodes.all().iter().chain(members).find(|node| !down.contains(node));
-        scanner == Some(&self.local_node())
-    }
 
-    fn conditions(&self, layout: &Layout, down: &BTreeSet<NodeId>) -> Conditions {
-        let nodes = self.gossip.peers().into_iter().map(|peer| {
-            let is_set = |name: &str| peer.facts.get(name).is_some_and(|value| !value.is_empty());
-            (peer.node, peer.boot, [facts::ZONE, facts::REBUILDING, UNFETCHABLE_FACT].map(is_set))
-        });
-        let rebalance = layout.course();
-        let plan =
-            (rebalance.history.last().map(|commit| commit.version), rebalance.goal.is_some());
-        let shards = layout.splits().shards.iter();
-        let ranges = shards.flat_map(|shard| layout.segments_of_shard(&shard.routing));
-        let ranges = ranges.filter(|range| self.is_scanner(layout, range.partition, down));
-        Conditions { plan, nodes: nodes.collect(), ranges: ranges.collect() }
-    }
 
-    /// Runs a scan if one is due. Returns false if it was aborted because a node went down or
-    /// returned.
-    async fn scan_if_due(&self, layout: &Layout, min_pause: Duration) -> bool {
-        if self.catalog.registry().unready().is_some() {
-            return true;
-        }
-        let down = self.down_members(layout);
-        let conditions = self.conditions(layout, &down);
-        let started = self.clock().monotonic();
-        let generation = {
-            let mut state = self.state.lock();
-            state.set_down(&down);
-            if !state.is_due(&conditions, min_pause, started) {
-                return true;
-            }
-            // The last result stays visible during the scan, but it no longer describes every
-            // object.
-            let is_outdated = state.finished.as_ref().is_some_and(|it| it.conditions != conditions);
-            state.result.base.is_partial |= is_outdated;
-            (state.running, state.evidence) =
-                (Some((started, RangeTally::default())), Evidence::None);
-            state.generation
-        };
-        for bucket in self.catalog.registry().buckets() {
-            let mut segments = Vec::new();
-            for (shard, routing) in ShardId::all_of(&bucket) {
-                segments
-                    .extend(layout.segments_of_shard(&routing).into_iter().map(|it| (shard, it)));
-            }
-            segments.retain(|(_, segment)| self.is_scanner(layout, segment.partition, &down));
-            for (shard, segment) in segments {
-                if !self.scan_segment(&bucket, (shard, &segment), generation).await {
-                    return false;
-                }
-            }
-        }
-        let ended = self.clock().monotonic();
-        let finished = FinishedScan { conditions, ended, duration: ended.since(started) };
-        self.finish_scan(finished, generation)
-    }
 
-    fn finish_scan(&self, finished: FinishedScan, generation: u64) -> bool {
-        let mut state = self.state.lock();
-        let running = state.running.take().filter(|_| state.generation == generation);
-        let Some((_, tally)) = running else { return false };
-        let total = tally.total();
-        if total.lost() > state.result.total().lost() {
-            log::error!(
-                objects = total.lost(),
-                "found objects whose data is lost; run 'quorate object list --lost'"
-            );
-        }
-        (state.result, state.finished) = (tally, Some(finished));
-        export(&total);
-        true
-    }
 
-    /// Adds one segment of a shard to the running scan. Returns false if the scan was aborted.
-    async fn scan_segment(
-        &self,
-        bucket: &BucketRecord,
-        (shard, segment): (ShardId, &ShardSegment),
-        generation: u64,
-    ) -> bool {
-        let mut cursor = Some(ShardCursor::default());
-        let (mut unreadable, mut is_counted) = (0, true);
-        while let Some(position) = cursor.take() {
-            let page_started = self.clock().monotonic();
-            let page = self.catalog.inspect_segment(bucket, segment, &position).await;
-            let layout = self.catalog.coordinator().layout();
-            let down = layout.map(|layout| self.down_members(&layout)).unwrap_or_default();
-            let scan_started = {
-                let mut state = self.state.lock();
-                state.set_down(&down);
-                let is_current = state.generation == generation;
-                let Some((started, tally)) = state.running.as_mut().filter(|_| is_current) else {
-                    return false;
-                };
-                is_counted &= page.is_ok();
-                match page {
-                    Ok(page) => {
-                        let counts = tally.base.add_page(&page);
-                        tally.add(shard, segment, counts);
-                        unreadable += counts.affected();
-                        cursor = page.next;
-                    }
-                    Err(InspectError::NoReplica) => {
-                        tally.add(
-                            shard,
-                            segment,
-                            ShardTally { is_offline: true, ..<_>::default() },
-                        );
-                        tally.base.is_partial = true;
-                    }
-                    Err(InspectError::Read(error)) => {
-                        log::debug!(bucket = %bucket.name, %error, "shard scan failed");
-                        tally.base.is_partial = true;
-                    }
-                }
-                *started
-            };
-            self.throttle(scan_started, page_started).await;
-        }
-        // The count of a split shard is known only after the results of all nodes are gathered.
-        if is_counted && segment.is_whole_shard() {
-            self.lower_acknowledged(shard, unreadable).await;
-        }
-        true
-    }
 
-    /// Throttles a long scan and exports its partial counts. The pause is longer while client
-    /// requests are waiting.
-    async fn throttle(&self, scan_started: Monotonic, page_started: Monotonic) {
-        let now = self.clock().monotonic();
-        if now.since(scan_started) > UNTHROTTLED_TIME {
-            let tally = self.state.lock().tally().total();
-            export(&tally);
-            let busy = u64::from(self.catalog.coordinator().replica().pause_millis());
-            self.clock().sleep(now.since(page_started) + Duration::from_millis(busy)).await;
-        }
-    }
+
+
+
+
+
+
 
     /// Lowers the acknowledged count after lost objects were restored or deleted, so that a later
     /// loss is reported again.
@@ -385,7 +434,7 @@ impl ObjectMonitor {
     }
 }
 
-fn export(tally: &Tally) {
+pub(super) fn export(tally: &Tally) {
     let counts =
         [("degraded", tally.degraded), ("unreadable", tally.unreadable()), ("lost", tally.lost())];
     for (state, count) in counts {

@@ -10,14 +10,14 @@ use futures_util::future::join_all;
 use crate::error::CatalogError;
 use crate::rows::{
     BodyLocation, ObjectRow, StoredObject, VersionId, VersionLocation, VersionRow, VersionState,
-    parse_version_key,
+    parse_version_key, versions_of_key, versions_prefix,
 };
 use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
 use quorate_base::ring::{Partition, ShardSegment};
 use quorate_base::types::NodeId;
-use quorate_blob::{Availability, ExtentHealth, ExtentRef, RoutedExtent};
+use quorate_blob::{Availability, ExtentHealth, ExtentRef, ObjectName, RoutedExtent};
 use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{
     Level, ReadDetail, Record, ReplicaPlan, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
@@ -28,6 +28,11 @@ use super::get::load_manifest;
 
 /// The number of objects per page.
 const PAGE_OBJECTS: usize = 256;
+
+/// The common prefix of the sort keys in a page, and the number of rows in the page.
+type PageBounds = (Bytes, usize);
+
+const ANY_KEYS: PageBounds = (Bytes::new(), PAGE_OBJECTS);
 
 /// The number of concurrent quorum reads.
 const CONFIRM_CONCURRENCY: usize = 16;
@@ -215,8 +220,7 @@ impl Catalog {
     ) -> Result<InspectedPage, InspectError> {
         let layout = self.coordinator.layout().map_err(CatalogError::from)?;
         let segment = layout.segment_of_key(routing, &cursor.from);
-        let page = self.inspect_page(bucket, &segment, cursor).await?;
-        Ok(InspectedPage { next: page.next.or_else(|| cursor.after(bucket, &segment)), ..page })
+        let page = self.inspect_page(bucket, &segment, cursor, ANY_KEYS).await?; Ok(InspectedPage { next: page.next.or_else(|| cursor.after(bucket, &segment)), ..page })
     }
 
     /// Works like [`Catalog::inspect_shard`] for one segment of an index shard.
@@ -227,23 +231,52 @@ impl Catalog {
         segment: &ShardSegment,
         cursor: &ShardCursor,
     ) -> Result<InspectedPage, InspectError> {
-        let page = self.inspect_page(bucket, segment, cursor).await?;
-        Ok(InspectedPage { next: page.next.or_else(|| cursor.next_table(bucket)), ..page })
+        let page = self.inspect_page(bucket, segment, cursor, ANY_KEYS).await?; Ok(InspectedPage { next: page.next.or_else(|| cursor.next_table(bucket)), ..page })
     }
 
-    /// Checks one page. The page has no next position if the segment ends in the cursor's table.
+    /// Checks the versions of one key, or the first objects in the key range of a pack. The result
+/// has a next position if some of them may have been left out.
+#[doc(hidden)]
+pub async fn inspect_object(&self, bucket: &BucketRecord, segment: &ShardSegment, name: &ObjectName) -> Result<InspectedPage, InspectError> {
+let separator = name.sort.iter().position(|byte| *byte == ObjectName::PACK_SEPARATOR);
+let first = name.sort.slice(..separator.unwrap_or(name.sort.len()));
+let (current, noncurrent) = match separator {
+Some(_) => (ANY_KEYS, ANY_KEYS),
+None => ((first.clone(), 1), (versions_of_key(&first), PAGE_OBJECTS)),
+};
+let cursor = ShardCursor { is_noncurrent: false, from: first.clone() };
+let mut page = Box::pin(self.inspect_page(bucket, segment, &cursor, current)).await?;
+page.next.take_if(|_| separator.is_none());
+if bucket.is_versioned() {
+let cursor = ShardCursor { is_noncurrent: true, from: versions_prefix(&first) };
+let older = Box::pin(self.inspect_page(bucket, segment, &cursor, noncurrent)).await?;
+page.examined += older.examined;
+page.at_risk.extend(older.at_risk);
+page.incomplete_partitions.extend(older.incomplete_partitions);
+page.next = page.next.or(older.next);
+}
+Ok(page)
+}
+
+/// Returns the availability that the metadata of all objects in `segment` shares.
+#[doc(hidden)]
+pub fn metadata_availability(&self, bucket: &BucketRecord, segment: &ShardSegment) -> Result<Availability, CatalogError> {
+Ok(self.metadata_health(bucket, &segment.routing, &segment.start)?.availability)
+}
+
+/// Checks one page. The page has no next position if the segment ends in the cursor's table.
     async fn inspect_page(
         &self,
         bucket: &BucketRecord,
         segment: &ShardSegment,
-        cursor: &ShardCursor,
+        cursor: &ShardCursor, bounds: PageBounds,
     ) -> Result<InspectedPage, InspectError> {
         let first = (&cursor.from).max(&segment.start);
         let metadata = self.metadata_health(bucket, &segment.routing, first)?;
         if metadata.available == 0 {
             return Err(InspectError::NoReplica);
         }
-        let (stored, next) = self.list_one_replica(bucket, segment, cursor).await?;
+        let (stored, next) = self.list_one_replica(bucket, segment, cursor, bounds).await?;
         let mut page = InspectedPage { examined: stored.len() as u64, next, ..<_>::default() };
         let inspected = self.probe_versions(bucket, stored).await?;
         let layout = self.coordinator.layout().map_err(CatalogError::from)?;
@@ -291,17 +324,17 @@ impl Catalog {
         &self,
         bucket: &BucketRecord,
         segment: &ShardSegment,
-        cursor: &ShardCursor,
+        cursor: &ShardCursor, (prefix, max): PageBounds,
     ) -> Result<(Vec<StoredVersion>, Option<ShardCursor>), CatalogError> {
         let routing = &segment.routing;
         let table = if cursor.is_noncurrent { TableId::Versions } else { TableId::Objects };
         let query = ScanQuery {
             table,
             slices: vec![routing.clone()],
-            prefix: Bytes::new(),
+            prefix,
             delimiter: None,
             from: cursor.from.clone(),
-            max: PAGE_OBJECTS,
+            max,
             n: usize::from(bucket.n),
             level: Level::Eventual,
             shown: ScanVisibility::Ordinary,

@@ -1,0 +1,99 @@
+//! The cost of object health, and its results in clusters that are too large for a status request
+//! to examine every object.
+
+use std::time::Duration;
+
+use quorate_admin::object_health::{Evidence, Tally};
+use quorate_base::types::ByteCount;
+use quorate_blob::BlobRepairSettings;
+use quorate_cluster::tables::{Level, ReplicaSet};
+use quorate_registry::{CreateBucket, OwnerId, routing_of};
+use quorate_simulation::cluster::ClusterOptions;
+use quorate_simulation::costs::Costs;
+
+use super::{TestCluster, cost_of, key, options, run};
+
+/// The size of a body that is stored as an extent.
+const EXTENT_BYTES: usize = 2_000;
+
+async fn tally(harness: &TestCluster) -> Tally {
+    harness.node(0).object_monitor.gather(Evidence::None).await.unwrap().tally
+}
+
+fn work(costs: &Costs) -> u64 {
+    let cost = costs.of("object health");
+    cost.rows_read + cost.index_seeks + cost.messages
+}
+
+#[test]
+fn a_reboot_examines_only_what_the_node_missed() {
+    let [small, large] = [40, 400].map(|objects| {
+        run(ClusterOptions { nodes: 5, ..options() }, async |harness| {
+            let bucket = harness.bucket("stored", Level::Strong).await;
+            harness.put(&bucket, 0..objects, EXTENT_BYTES).await;
+            harness.sleep(30).await;
+            let costs = cost_of(async {
+                harness.crash(2);
+                harness.sleep(20).await;
+                harness.put(&bucket, 1_000..1_005, EXTENT_BYTES).await;
+                harness.start(2).await;
+                harness.sleep(60).await;
+            })
+            .await;
+            let examined = u64::from(objects) + 5;
+            assert_eq!(tally(harness).await, Tally { examined, ..Tally::default() });
+            work(&costs)
+        })
+    });
+    assert!(small > 0 && large <= small * 5 / 4, "the work grows from {small} to {large}");
+}
+
+#[test]
+fn totals_and_fetch_queues_count_the_objects_at_risk() {
+    const OBJECTS: u32 = 2_600;
+    // A returning node stalls after its first fetches.
+    let upkeep = BlobRepairSettings { scrub_interval: Duration::ZERO, fetch_rate: Some(ByteCount(1)) };
+    run(ClusterOptions { nodes: 4, upkeep, ..options() }, async |harness| {
+        let bucket = harness.bucket("stored", Level::Strong).await;
+        harness.put(&bucket, 0..OBJECTS, 1).await;
+        harness.sleep(20).await;
+        let (layout, victim) = (harness.node(0).coordinator.layout().unwrap(), harness.cluster.founders()[3]);
+        let on_victim = (0..OBJECTS).map(key).filter(|key| {
+            let partition = layout.partition_of_key(&routing_of(&bucket, key), key.as_bytes());
+            ReplicaSet::of(&layout, partition).is_owner(victim, 3)
+        });
+
+        harness.crash(3);
+        harness.sleep(20).await;
+        let outage = tally(harness).await;
+        assert_eq!((outage.examined, outage.degraded, outage.unreadable()), (u64::from(OBJECTS), on_victim.count() as u64, 0));
+        assert!(outage.is_partial, "the data of the other objects was not examined");
+
+        harness.put(&bucket, 0..200, EXTENT_BYTES).await;
+        harness.start(3).await;
+        harness.sleep(90).await;
+        let (queued, _) = harness.node(3).blobs.prober().queued_objects(200).await.unwrap();
+        let returned = tally(harness).await;
+        assert!(!queued.is_empty());
+        assert_eq!((returned.degraded, returned.is_partial), (queued.len() as u64, false));
+    });
+}
+
+#[test]
+fn unreadable_data_is_found_without_a_request_although_all_metadata_has_a_quorum() {
+    run(ClusterOptions { nodes: 5, code: "4+1".parse().ok(), ..options() }, async |harness| {
+        let request = CreateBucket::new("wide".parse().unwrap(), OwnerId("o".into()), Level::Strong);
+        let request = CreateBucket { n: Some(5), ..request };
+        let bucket = Box::pin(harness.node(0).registry().create_bucket(request)).await.unwrap();
+        harness.put(&bucket, 0..1, 1 << 20).await;
+        harness.put(&bucket, 1..400, 1).await;
+        harness.sleep(30).await;
+
+        [3, 4].into_iter().for_each(|index| harness.crash(index));
+        let search = cost_of(harness.sleep(20)).await;
+
+        assert!(search.of("object health").messages > 0, "no extent was probed: {search:?}");
+        let found = tally(harness).await;
+        assert_eq!((found.degraded, found.unreadable(), found.lost()), (399, 1, 0));
+    });
+}

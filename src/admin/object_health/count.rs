@@ -1,0 +1,232 @@
+//! One count of the objects in the segments that this node leads.
+//!
+//! A segment is normally counted from its stored total and the liveness of its replicas. Its objects
+//! are read only if some of them may be unreadable, or if the node has so few objects that a status
+//! request can wait for them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use quorate_base::env::{Monotonic, log};
+use quorate_base::ring::ShardSegment;
+use quorate_blob::Availability;
+use quorate_catalog::{Assignment, InspectError, InspectedPage, Pace, ShardCursor, WeakestPart};
+use quorate_registry::{BucketRecord, ShardId, bucket_of};
+
+use super::exposure::Exposure;
+use super::missing::MissingObjects;
+use super::monitor::{Evidence, SCAN_WAIT};
+use super::range_tally::RangeTally;
+use super::scanner::{Scanner, export};
+use super::tally::ShardTally;
+
+/// The number of object versions up to which a node examines all of them for a status request.
+const ON_DEMAND_MAX: u64 = 500;
+
+/// The result of a search that found no missing or unreadable data in a segment.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Searched {
+    examined: u64,
+    degraded: u64,
+}
+
+/// The state of one count.
+pub(super) struct Count {
+    pub(super) assignment: Arc<Assignment>,
+    pub(super) started: Monotonic,
+    pub(super) generation: u64,
+    pub(super) evidence: Evidence,
+    pub(super) is_requested: bool,
+    pub(super) missing: MissingObjects,
+    /// Whether a search failed or found damage that no returning node is sure to repair.
+    pub(super) is_unresolved: bool,
+}
+
+/// A segment with its bucket and shard.
+#[derive(Clone, Copy)]
+struct Target<'a> {
+    bucket: &'a BucketRecord,
+    shard: ShardId,
+    segment: &'a ShardSegment,
+}
+
+fn has_unreadable_data(page: &InspectedPage) -> bool {
+    let mut data = page.at_risk.iter().filter(|it| it.health.part != WeakestPart::Metadata);
+    data.any(|it| it.health.availability >= Availability::Unreadable)
+}
+
+impl Scanner {
+    /// Counts all segments. Returns `None` if a node went down or returned in the meantime.
+    pub(super) async fn count_all(&mut self, count: &mut Count) -> Option<()> {
+        let (catalog, assignment) = (self.monitor.catalog.clone(), Arc::clone(&count.assignment));
+        self.report_unreadable(count);
+        let stored = catalog.stored_shards().await.ok().flatten();
+        let filled: Option<BTreeSet<_>> = stored.as_ref().map(|all| {
+            let suspects = self.suspects.iter().map(|segment| &segment.routing);
+            all.iter().chain(suspects).filter_map(|shard| bucket_of(shard)).collect()
+        });
+        let is_on_demand = count.is_requested && self.has_few_objects(count, stored.as_ref()).await;
+        if is_on_demand && count.evidence == Evidence::BytesMissing {
+            self.searched.clear();
+        }
+        let mut exposure = Exposure::new(assignment.layout(), self.conditions.causes.impaired.clone());
+        for bucket in catalog.registry().buckets() {
+            let worst = exposure.worst_case(&bucket);
+            let is_exposed = worst >= Availability::Unreadable;
+            let is_filled = filled.as_ref().is_none_or(|all| all.contains(&bucket.id));
+            if !is_filled && !is_exposed && !self.conditions.is_search_owed {
+                continue;
+            }
+            let is_doubtful = worst != Availability::Complete || count.evidence != Evidence::None;
+            let segments = ShardId::all_of(&bucket).flat_map(|(shard, routing)| {
+                assignment.led_segments(&routing).into_iter().map(move |it| (shard, it))
+            });
+            let segments: Vec<(ShardId, ShardSegment)> = segments.collect();
+            for (shard, segment) in &segments {
+                let target = Target { bucket: &bucket, shard: *shard, segment };
+                let is_stored = stored.as_ref().is_none_or(|all| all.contains(&segment.routing));
+                let is_wanted = is_exposed
+                    || self.conditions.is_search_owed
+                    || (is_on_demand && is_doubtful && is_stored);
+                if self.suspects.contains(segment) || (is_wanted && !self.searched.contains_key(segment)) {
+                    self.search(count, target).await?;
+                } else if is_stored {
+                    self.count_from_total(count, target, worst).await?;
+                }
+            }
+        }
+        self.add(count, |tally| tally.base.is_partial |= count.missing.is_partial)
+    }
+
+    /// Shows the reported objects that are unreadable at once, and has their segments searched.
+    fn report_unreadable(&mut self, count: &Count) {
+        let mut found = RangeTally::default();
+        for (segment, page) in &count.missing.by_segment {
+            let bucket = bucket_of(&segment.routing).filter(|_| has_unreadable_data(page));
+            let bucket = bucket.and_then(|id| self.monitor.catalog.registry().bucket_by_id(id));
+            let Some(bucket) = bucket else { continue };
+            for (shard, _) in ShardId::all_of(&bucket).filter(|(_, it)| *it == segment.routing) {
+                let counts = found.base.add_page(page);
+                found.add(shard, segment, counts);
+            }
+            self.suspects.insert(segment.clone());
+        }
+        self.monitor.state.lock().raise_result(&found);
+    }
+
+    async fn has_few_objects(&self, count: &Count, stored: Option<&BTreeSet<Bytes>>) -> bool {
+        let (Some(stored), mut sum) = (stored, 0_u64) else { return false };
+        for shard in stored {
+            for segment in count.assignment.led_segments(shard) {
+                let versions = self.monitor.catalog.stored_versions(&segment).await;
+                sum = sum.saturating_add(versions.unwrap_or(u64::MAX));
+            }
+            if sum > ON_DEMAND_MAX {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Changes the tally of the running count. Returns `None` if the count was aborted.
+    fn add<T>(&self, count: &Count, change: impl FnOnce(&mut RangeTally) -> T) -> Option<T> {
+        let assignment = self.monitor.catalog.assignment().ok()?;
+        self.monitor.state.lock().running_tally(assignment.down(), count.generation).map(change)
+    }
+
+    /// Counts a segment without reading its objects. `worst` is the worst possible state of its data.
+    async fn count_from_total(&self, count: &Count, target: Target<'_>, worst: Availability) -> Option<()> {
+        let (Target { bucket, shard, segment }, catalog) = (target, &self.monitor.catalog);
+        let total = catalog.stored_versions(segment).await;
+        let (Ok(total), Ok(metadata)) = (total, catalog.metadata_availability(bucket, segment)) else {
+            return self.add(count, |tally| tally.base.is_partial = true);
+        };
+        let reported = count.missing.by_segment.get(segment);
+        let searched = self.searched.get(segment).filter(|it| it.examined == total);
+        let is_exact = metadata != Availability::Complete
+            || (count.evidence == Evidence::None && (worst == Availability::Complete || searched.is_some()));
+        let (degraded, unreadable) = match metadata {
+            Availability::Complete => {
+                let reported = reported.map_or(0, |page| page.at_risk.len() as u64);
+                (reported.max(searched.map_or(0, |it| it.degraded)), 0)
+            }
+            Availability::Degraded => (total, 0),
+            Availability::Unreadable | Availability::Lost => (0, total),
+        };
+        let is_rebuilding = catalog.coordinator().is_rebuilding(segment.partition);
+        self.add(count, |tally| {
+            tally.base.examined = tally.base.examined.saturating_add(total);
+            tally.base.degraded = tally.base.degraded.saturating_add(degraded);
+            tally.base.is_partial |= !is_exact || is_rebuilding;
+            let incomplete = reported.iter().flat_map(|page| &page.incomplete_partitions);
+            tally.base.incomplete_partitions.extend(incomplete);
+            tally.add(shard, segment, ShardTally { unreadable, ..ShardTally::default() });
+        })
+    }
+
+    /// Examines every object of a segment. A segment with missing or unreadable data is searched
+    /// again by the next count that still has a reason to.
+    async fn search(&mut self, count: &mut Count, target: Target<'_>) -> Option<()> {
+        let (Target { bucket, shard, segment }, monitor) = (target, Arc::clone(&self.monitor));
+        let (mut cursor, causes) = (Some(ShardCursor::default()), Arc::clone(&self.conditions.causes));
+        let (mut found, mut affected, mut is_intact) = (Searched::default(), 0, true);
+        self.searched.remove(segment);
+        while let Some(position) = cursor {
+            let page_started = monitor.clock().monotonic();
+            let page = match monitor.catalog.inspect_segment(bucket, segment, &position).await {
+                Ok(page) => page,
+                Err(error) => return self.add_failure(count, target, &error),
+            };
+            let counts = self.add(count, |tally| {
+                let counts = tally.base.add_page(&page);
+                tally.add(shard, segment, counts);
+                counts
+            })?;
+            let lacks_bytes = !page.incomplete_partitions.is_empty();
+            if lacks_bytes && has_unreadable_data(&page) {
+                (self.durable.duties.own.owes_search, count.is_unresolved) = (true, true);
+            }
+            is_intact &= !lacks_bytes && !has_unreadable_data(&page);
+            affected += counts.affected();
+            found.examined += page.examined;
+            found.degraded += page.at_risk.len() as u64 - counts.affected();
+            cursor = page.next;
+            self.throttle(count, page_started).await;
+        }
+        // With every node up, only an offline disk or a failed probe leaves an object degraded.
+        if is_intact && (found.degraded == 0 || !count.assignment.down().is_empty()) {
+            self.suspects.remove(segment);
+            self.searched.extend((causes == self.conditions.causes).then(|| (segment.clone(), found)));
+        }
+        // The count of a split shard is known only after the results of all nodes are gathered.
+        if segment.is_whole_shard() {
+            monitor.lower_acknowledged(shard, affected).await;
+        }
+        Some(())
+    }
+
+    fn add_failure(&self, count: &mut Count, target: Target<'_>, error: &InspectError) -> Option<()> {
+        log::debug!(bucket = %target.bucket.name, %error, "shard scan failed");
+        let is_offline = matches!(error, InspectError::NoReplica);
+        count.is_unresolved = true;
+        self.add(count, |tally| {
+            tally.add(target.shard, target.segment, ShardTally { is_offline, ..<_>::default() });
+            tally.base.is_partial = true;
+        })
+    }
+
+    /// Paces a search for which no request waits any more, and keeps the node's reports current.
+    async fn throttle(&mut self, count: &Count, page_started: Monotonic) {
+        if self.monitor.clock().monotonic().since(count.started) <= SCAN_WAIT {
+            return;
+        }
+        self.monitor.catalog.rest(Pace::HALF, page_started).await;
+        if self.is_tick_due() {
+            let tally = self.monitor.state.lock().tally().total();
+            export(&tally);
+            self.observe(&count.assignment).await;
+        }
+    }
+}
