@@ -23,7 +23,6 @@ use quorate_cluster::tables::{Level, ReadDetail, ReplicationError};
 use quorate_network::net::Message;
 use quorate_store::has_unflagged_missing_extents;
 
-use super::stranded::Reference;
 use super::availability::{Availability, ExtentHealth, LocalState};
 use super::context::{BlobContext, FetchFailure};
 use super::error::BlobError;
@@ -31,6 +30,7 @@ use super::extent::{ExtentRef, LOCAL_SLOT, ObjectName};
 use super::extent_row::ExtentRow;
 use super::fetch_queue::read_queue_page;
 use super::peer_query::{node_has_extent, query_fragment};
+use super::stranded::Reference;
 use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, PROBE_EXTENTS_MAX, STALL_MAX};
 
 /// An extent and the key that places it on the ring.
@@ -145,36 +145,43 @@ impl ExtentProber {
         Ok(join_all(queries).await)
     }
 
-/// Returns the objects of the first `max` extents that this node must fetch, and whether the node
-/// is known to lack the data of no other object.
-///
-/// # Errors
-/// Returns an error if the fetch queue or an extent row cannot be read.
-#[doc(hidden)]
-pub async fn queued_objects(&self, max: usize) -> Result<(BTreeSet<ObjectName>, bool), ReplicationError> {
-let (replica, layout) = (self.context.coordinator.replica(), self.context.coordinator.layout()?);
-// The remains of failed PUTs stay in the queue for hours.
-let checked = self.context.hook.stranded.list().into_iter();
-let unreferenced: BTreeSet<ExtentId> = checked.filter(|(_, it)| *it == Some(Reference::Unreferenced)).map(|(it, _)| it.extent.id).collect();
-let limit = max.saturating_add(unreferenced.len());
-let page = replica.rows().scan_with(move |meta| {
-let (entries, next) = read_queue_page(meta, Vec::new(), limit)?;
-Ok((entries, next.is_none() && !has_unflagged_missing_extents(meta)?))
-});
-let ((mut entries, mut is_complete), mut objects) = (page.await?, BTreeSet::new());
-entries.retain(|entry| !unreferenced.contains(&entry.extent));
-is_complete &= entries.len() <= max;
-entries.truncate(max);
-for entry in entries {
-let partition = entry.row.partition_near(&layout, entry.partition);
-let local = replica.fetch(&entry.row, partition, ReadDetail::Record).await?;
-let Some(record) = local.record else { continue };
-let object = decode_format::<ExtentRow>(&record)?.object;
-is_complete &= object.is_some();
-objects.extend(object);
-}
-Ok((objects, is_complete))
-}
+    /// Returns the objects of the first `max` extents that this node must fetch, and whether the node
+    /// is known to lack the data of no other object.
+    ///
+    /// # Errors
+    /// Returns an error if the fetch queue or an extent row cannot be read.
+    #[doc(hidden)]
+    pub async fn queued_objects(
+        &self,
+        max: usize,
+    ) -> Result<(BTreeSet<ObjectName>, bool), ReplicationError> {
+        let (replica, layout) =
+            (self.context.coordinator.replica(), self.context.coordinator.layout()?);
+        // The remains of failed PUTs stay in the queue for hours.
+        let checked = self.context.hook.stranded.list().into_iter();
+        let unreferenced: BTreeSet<ExtentId> = checked
+            .filter(|(_, it)| *it == Some(Reference::Unreferenced))
+            .map(|(it, _)| it.extent.id)
+            .collect();
+        let limit = max.saturating_add(unreferenced.len());
+        let page = replica.rows().scan_with(move |meta| {
+            let (entries, next) = read_queue_page(meta, Vec::new(), limit)?;
+            Ok((entries, next.is_none() && !has_unflagged_missing_extents(meta)?))
+        });
+        let ((mut entries, mut is_complete), mut objects) = (page.await?, BTreeSet::new());
+        entries.retain(|entry| !unreferenced.contains(&entry.extent));
+        is_complete &= entries.len() <= max;
+        entries.truncate(max);
+        for entry in entries {
+            let partition = entry.row.partition_near(&layout, entry.partition);
+            let local = replica.fetch(&entry.row, partition, ReadDetail::Record).await?;
+            let Some(record) = local.record else { continue };
+            let object = decode_format::<ExtentRow>(&record)?.object;
+            is_complete &= object.is_some();
+            objects.extend(object);
+        }
+        Ok((objects, is_complete))
+    }
 
     fn new_probe(
         &self,

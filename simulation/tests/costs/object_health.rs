@@ -52,12 +52,14 @@ fn a_reboot_examines_only_what_the_node_missed() {
 fn totals_and_fetch_queues_count_the_objects_at_risk() {
     const OBJECTS: u32 = 2_600;
     // A returning node stalls after its first fetches.
-    let upkeep = BlobRepairSettings { scrub_interval: Duration::ZERO, fetch_rate: Some(ByteCount(1)) };
+    let upkeep =
+        BlobRepairSettings { scrub_interval: Duration::ZERO, fetch_rate: Some(ByteCount(1)) };
     run(ClusterOptions { nodes: 4, upkeep, ..options() }, async |harness| {
         let bucket = harness.bucket("stored", Level::Strong).await;
         harness.put(&bucket, 0..OBJECTS, 1).await;
         harness.sleep(20).await;
-        let (layout, victim) = (harness.node(0).coordinator.layout().unwrap(), harness.cluster.founders()[3]);
+        let (layout, victim) =
+            (harness.node(0).coordinator.layout().unwrap(), harness.cluster.founders()[3]);
         let on_victim = (0..OBJECTS).map(key).filter(|key| {
             let partition = layout.partition_of_key(&routing_of(&bucket, key), key.as_bytes());
             ReplicaSet::of(&layout, partition).is_owner(victim, 3)
@@ -66,7 +68,10 @@ fn totals_and_fetch_queues_count_the_objects_at_risk() {
         harness.crash(3);
         harness.sleep(20).await;
         let outage = tally(harness).await;
-        assert_eq!((outage.examined, outage.degraded, outage.unreadable()), (u64::from(OBJECTS), on_victim.count() as u64, 0));
+        assert_eq!(
+            (outage.examined, outage.degraded, outage.unreadable()),
+            (u64::from(OBJECTS), on_victim.count() as u64, 0)
+        );
         assert!(outage.is_partial, "the data of the other objects was not examined");
 
         harness.put(&bucket, 0..200, EXTENT_BYTES).await;
@@ -82,7 +87,8 @@ fn totals_and_fetch_queues_count_the_objects_at_risk() {
 #[test]
 fn unreadable_data_is_found_without_a_request_although_all_metadata_has_a_quorum() {
     run(ClusterOptions { nodes: 5, code: "4+1".parse().ok(), ..options() }, async |harness| {
-        let request = CreateBucket::new("wide".parse().unwrap(), OwnerId("o".into()), Level::Strong);
+        let request =
+            CreateBucket::new("wide".parse().unwrap(), OwnerId("o".into()), Level::Strong);
         let request = CreateBucket { n: Some(5), ..request };
         let bucket = Box::pin(harness.node(0).registry().create_bucket(request)).await.unwrap();
         harness.put(&bucket, 0..1, 1 << 20).await;

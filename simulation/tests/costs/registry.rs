@@ -16,9 +16,11 @@ use super::{TestCluster, assert_flat, cost_of, options, run};
 /// Returns a policy that shares none of its `resources` with the policy of another `number`.
 fn policy(number: u32, resources: u32) -> IdentityPolicy {
     let hash = |index| murmur128(format!("{number}/{index}").as_bytes());
-    let resources: Vec<_> = (0..resources).map(|it| format!("arn:aws:s3:::{:x}", hash(it))).collect();
+    let resources: Vec<_> =
+        (0..resources).map(|it| format!("arn:aws:s3:::{:x}", hash(it))).collect();
     let statement = format!(r#"{{"Effect":"Allow","Action":"s3:*","Resource":{resources:?}}}"#);
-    IdentityPolicy::parse(&format!(r#"{{"Version":"2012-10-17","Statement":[{statement}]}}"#)).unwrap()
+    IdentityPolicy::parse(&format!(r#"{{"Version":"2012-10-17","Statement":[{statement}]}}"#))
+        .unwrap()
 }
 
 /// Adds a user with an access key for each number, and a managed policy for every fourth.
@@ -36,12 +38,18 @@ fn add_users(account: &mut AccountEdit<'_>, numbers: Range<u32>) -> Result<(), I
 
 async fn new_account(harness: &TestCluster) -> OwnerId {
     let given = Some(("ADMIN".to_owned(), "a secret".to_owned()));
-    Box::pin(harness.node(0).registry().create_credential("admin", given)).await.unwrap().owner.clone()
+    Box::pin(harness.node(0).registry().create_credential("admin", given))
+        .await
+        .unwrap()
+        .owner
+        .clone()
 }
 
 async fn create_users(harness: &TestCluster, owner: &OwnerId, numbers: Range<u32>) {
     let node = harness.node(0);
-    Box::pin(node.registry().change_account(owner, |it| add_users(it, numbers.clone()))).await.unwrap();
+    Box::pin(node.registry().change_account(owner, |it| add_users(it, numbers.clone())))
+        .await
+        .unwrap();
 }
 
 /// Returns the bytes that are written and sent while `work` runs.
@@ -85,14 +93,17 @@ fn a_large_account_is_exported_whole_and_deleted_with_its_log() {
             let key = |slot| EntryKey::Credential(format!("key:#account-log:{}/{slot}", owner.0));
             (0..9).filter(|slot| registry.entry(&key(*slot)).digest.is_some()).count()
         };
-        let (before, file) = (registry.account(&owner).unwrap(), registry.export(None).await.unwrap());
+        let (before, file) =
+            (registry.account(&owner).unwrap(), registry.export(None).await.unwrap());
         assert!(live_slots() > 1);
 
         Box::pin(registry.delete_credential("ADMIN")).await.unwrap();
         assert_eq!(live_slots(), 0);
 
         let entries = registry.open_export(&file, None, None).await.unwrap();
-        Box::pin(registry.restore(&registry.plan_restore(entries, OnConflict::Refuse))).await.unwrap();
+        Box::pin(registry.restore(&registry.plan_restore(entries, OnConflict::Refuse)))
+            .await
+            .unwrap();
         assert_eq!((registry.account(&owner).unwrap(), live_slots()), (before, 0));
     });
 }
@@ -100,7 +111,9 @@ fn a_large_account_is_exported_whole_and_deleted_with_its_log() {
 /// Replaces a policy that is large enough to fill one slot of the log. Retries until it succeeds.
 async fn fill_slot(harness: &TestCluster, index: usize, owner: &OwnerId, number: u32) {
     let registry = harness.node(index).registry().clone();
-    let change = |it: &mut AccountEdit<'_>| it.put_inline_policy(IdentityKind::User, "user0", "p", policy(number, 90));
+    let change = |it: &mut AccountEdit<'_>| {
+        it.put_inline_policy(IdentityKind::User, "user0", "p", policy(number, 90))
+    };
     for _ in 0..1_000 {
         if Box::pin(registry.change_account(owner, change)).await.is_ok() {
             return;
@@ -144,7 +157,9 @@ fn idling_and_one_more_bucket_do_not_depend_on_the_number_of_buckets() {
             let registry = harness.node(0).registry().clone();
             for number in 0..buckets {
                 let bucket = harness.bucket(&format!("bucket-{number}"), Level::Strong).await;
-                Box::pin(registry.change_settings(&bucket, SettingsChange::Code(code))).await.unwrap();
+                Box::pin(registry.change_settings(&bucket, SettingsChange::Code(code)))
+                    .await
+                    .unwrap();
                 harness.put(&bucket, 0..1, 2_000).await;
             }
             harness.sleep(400).await;

@@ -71,7 +71,8 @@ impl Scanner {
         if is_on_demand && count.evidence == Evidence::BytesMissing {
             self.searched.clear();
         }
-        let mut exposure = Exposure::new(assignment.layout(), self.conditions.causes.impaired.clone());
+        let mut exposure =
+            Exposure::new(assignment.layout(), self.conditions.causes.impaired.clone());
         for bucket in catalog.registry().buckets() {
             let worst = exposure.worst_case(&bucket);
             let is_exposed = worst >= Availability::Unreadable;
@@ -90,7 +91,9 @@ impl Scanner {
                 let is_wanted = is_exposed
                     || self.conditions.is_search_owed
                     || (is_on_demand && is_doubtful && is_stored);
-                if self.suspects.contains(segment) || (is_wanted && !self.searched.contains_key(segment)) {
+                if self.suspects.contains(segment)
+                    || (is_wanted && !self.searched.contains_key(segment))
+                {
                     self.search(count, target).await?;
                 } else if is_stored {
                     self.count_from_total(count, target, worst).await?;
@@ -137,16 +140,23 @@ impl Scanner {
     }
 
     /// Counts a segment without reading its objects. `worst` is the worst possible state of its data.
-    async fn count_from_total(&self, count: &Count, target: Target<'_>, worst: Availability) -> Option<()> {
+    async fn count_from_total(
+        &self,
+        count: &Count,
+        target: Target<'_>,
+        worst: Availability,
+    ) -> Option<()> {
         let (Target { bucket, shard, segment }, catalog) = (target, &self.monitor.catalog);
         let total = catalog.stored_versions(segment).await;
-        let (Ok(total), Ok(metadata)) = (total, catalog.metadata_availability(bucket, segment)) else {
+        let (Ok(total), Ok(metadata)) = (total, catalog.metadata_availability(bucket, segment))
+        else {
             return self.add(count, |tally| tally.base.is_partial = true);
         };
         let reported = count.missing.by_segment.get(segment);
         let searched = self.searched.get(segment).filter(|it| it.examined == total);
         let is_exact = metadata != Availability::Complete
-            || (count.evidence == Evidence::None && (worst == Availability::Complete || searched.is_some()));
+            || (count.evidence == Evidence::None
+                && (worst == Availability::Complete || searched.is_some()));
         let (degraded, unreadable) = match metadata {
             Availability::Complete => {
                 let reported = reported.map_or(0, |page| page.at_risk.len() as u64);
@@ -170,7 +180,8 @@ impl Scanner {
     /// again by the next count that still has a reason to.
     async fn search(&mut self, count: &mut Count, target: Target<'_>) -> Option<()> {
         let (Target { bucket, shard, segment }, monitor) = (target, Arc::clone(&self.monitor));
-        let (mut cursor, causes) = (Some(ShardCursor::default()), Arc::clone(&self.conditions.causes));
+        let (mut cursor, causes) =
+            (Some(ShardCursor::default()), Arc::clone(&self.conditions.causes));
         let (mut found, mut affected, mut is_intact) = (Searched::default(), 0, true);
         self.searched.remove(segment);
         while let Some(position) = cursor {
@@ -198,7 +209,8 @@ impl Scanner {
         // With every node up, only an offline disk or a failed probe leaves an object degraded.
         if is_intact && (found.degraded == 0 || !count.assignment.down().is_empty()) {
             self.suspects.remove(segment);
-            self.searched.extend((causes == self.conditions.causes).then(|| (segment.clone(), found)));
+            self.searched
+                .extend((causes == self.conditions.causes).then(|| (segment.clone(), found)));
         }
         // The count of a split shard is known only after the results of all nodes are gathered.
         if segment.is_whole_shard() {
@@ -207,7 +219,12 @@ impl Scanner {
         Some(())
     }
 
-    fn add_failure(&self, count: &mut Count, target: Target<'_>, error: &InspectError) -> Option<()> {
+    fn add_failure(
+        &self,
+        count: &mut Count,
+        target: Target<'_>,
+        error: &InspectError,
+    ) -> Option<()> {
         log::debug!(bucket = %target.bucket.name, %error, "shard scan failed");
         let is_offline = matches!(error, InspectError::NoReplica);
         count.is_unresolved = true;

@@ -53,11 +53,16 @@ pub(super) struct MissingObjects {
 
 impl ObjectMonitor {
     /// Sends each of `objects` to the leader of its shard.
-    pub(super) async fn report_missing(&self, assignment: &Assignment, objects: BTreeSet<ObjectName>) {
+    pub(super) async fn report_missing(
+        &self,
+        assignment: &Assignment,
+        objects: BTreeSet<ObjectName>,
+    ) {
         let (layout, me) = (assignment.layout(), self.local_node());
         let mut by_leader: BTreeMap<NodeId, Vec<ObjectName>> = BTreeMap::new();
         for object in objects {
-            let nodes = ReplicaSet::of(layout, layout.partition_of_key(&object.routing, &object.sort));
+            let nodes =
+                ReplicaSet::of(layout, layout.partition_of_key(&object.routing, &object.sort));
             if let Some(leader) = nodes.all().iter().find(|it| !assignment.down().contains(*it)) {
                 by_leader.entry(*leader).or_default().push(object);
             }
@@ -69,12 +74,18 @@ impl ObjectMonitor {
     }
 
     /// Examines those of `objects` that belong to the shards that this node leads.
-    pub(super) async fn examine_missing(&self, assignment: &Assignment, objects: BTreeSet<ObjectName>) -> MissingObjects {
+    pub(super) async fn examine_missing(
+        &self,
+        assignment: &Assignment,
+        objects: BTreeSet<ObjectName>,
+    ) -> MissingObjects {
         let (mut missing, mut seen) = (MissingObjects::default(), BTreeSet::new());
         for object in objects {
             let segment = assignment.layout().segment_of_key(&object.routing, &object.sort);
             let id = bucket_of(&object.routing).filter(|_| assignment.leads(segment.partition));
-            let Some(bucket) = id.and_then(|id| self.catalog.registry().bucket_by_id(id)) else { continue };
+            let Some(bucket) = id.and_then(|id| self.catalog.registry().bucket_by_id(id)) else {
+                continue;
+            };
             let mut page = match self.catalog.inspect_object(&bucket, &segment, &object).await {
                 Ok(page) => page,
                 Err(error) => {
@@ -86,7 +97,8 @@ impl ObjectMonitor {
             // The key ranges of packs overlap.
             page.at_risk.retain(|it| {
                 let version = it.version.as_ref().map(ToString::to_string);
-                it.health.part != WeakestPart::Metadata && seen.insert((bucket.id, it.key.clone(), version))
+                it.health.part != WeakestPart::Metadata
+                    && seen.insert((bucket.id, it.key.clone(), version))
             });
             missing.is_partial |= page.next.is_some();
             let found = missing.by_segment.entry(segment).or_default();

@@ -54,8 +54,8 @@ enum Request {
     Report { evidence: Evidence },
     /// Merges these loss records durably.
     StoreLosses { losses: LossRecords },
-/// Reports objects whose data `node` lacks. Earlier releases reject this, and scan instead.
-Missing { node: NodeId, objects: Vec<ObjectName> },
+    /// Reports objects whose data `node` lacks. Earlier releases reject this, and scan instead.
+    Missing { node: NodeId, objects: Vec<ObjectName> },
 }
 
 /// Object counts and loss records, of one node or of the cluster.
@@ -82,7 +82,7 @@ pub struct ObjectMonitor {
     pub(super) catalog: Catalog,
     pub(super) gossip: Arc<dyn Gossip>,
     pub(super) state: Mutex<ScanState>,
-pub(super) missing: Mutex<MissingReports>,
+    pub(super) missing: Mutex<MissingReports>,
     /// Signal that wakes the scanner when a request arrives.
     pub(super) wake: Arc<Notify>,
     /// The sequence number of the last request that the scanner has served.
@@ -95,7 +95,15 @@ impl ObjectMonitor {
     #[must_use]
     pub fn new(catalog: Catalog, gossip: Arc<dyn Gossip>) -> Arc<Self> {
         let (state, missing, wake, cached) = <_>::default();
-        Arc::new(Self { catalog, gossip, state, missing, wake, served: watch::Sender::new(0), cached })
+        Arc::new(Self {
+            catalog,
+            gossip,
+            state,
+            missing,
+            wake,
+            served: watch::Sender::new(0),
+            cached,
+        })
     }
 
     pub(super) fn clock(&self) -> &dyn Clock {
@@ -105,8 +113,6 @@ impl ObjectMonitor {
     pub(super) fn local_node(&self) -> NodeId {
         self.catalog.coordinator().context().node
     }
-
-
 
     /// Returns the other members that are up, in layout order.
     pub(super) fn live_peers(&self, layout: &Layout) -> Vec<NodeId> {
@@ -192,8 +198,10 @@ impl ObjectMonitor {
         self.call(peer, &Request::StoreLosses { losses }).await.is_some()
     }
 
-/// Sends the names of objects whose data this node lacks. The next report replaces a lost one.
-pub(super) async fn send_missing(&self, peer: NodeId, objects: Vec<ObjectName>) { self.call(peer, &Request::Missing { node: self.local_node(), objects }).await; }
+    /// Sends the names of objects whose data this node lacks. The next report replaces a lost one.
+    pub(super) async fn send_missing(&self, peer: NodeId, objects: Vec<ObjectName>) {
+        self.call(peer, &Request::Missing { node: self.local_node(), objects }).await;
+    }
 
     async fn call(&self, peer: NodeId, request: &Request) -> Option<NodeReport> {
         let message = Message::from(encode_message(request).ok()?);
@@ -239,7 +247,10 @@ pub(super) async fn send_missing(&self, peer: NodeId, objects: Vec<ObjectName>) 
             .map_err(|error| HandlerError::Refused(error.to_string()))?;
         let response = match request {
             Request::Report { evidence } => self.local_report(evidence).await,
-Request::Missing { node, objects } => { self.missing.lock().insert(node, objects, self.clock().monotonic()); Ok(NodeReport::default()) }
+            Request::Missing { node, objects } => {
+                self.missing.lock().insert(node, objects, self.clock().monotonic());
+                Ok(NodeReport::default())
+            }
             Request::StoreLosses { losses } => {
                 let stored = self.catalog.registry().update_losses(|it| it.merge(&losses)).await;
                 stored.map(|()| NodeReport::default())

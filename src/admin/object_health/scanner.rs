@@ -105,11 +105,16 @@ impl Format for DurableState {
     const NUMBER: u16 = 1;
 }
 
-fn is_set(peer: &PeerState, fact: &str) -> bool { peer.facts.get(fact).is_some_and(|value| !value.is_empty()) }
+fn is_set(peer: &PeerState, fact: &str) -> bool {
+    peer.facts.get(fact).is_some_and(|value| !value.is_empty())
+}
 
 /// The reason to count although the conditions are unchanged.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Prompt { Tick, Request }
+enum Prompt {
+    Tick,
+    Request,
+}
 
 struct FinishedScan {
     conditions: Conditions,
@@ -183,191 +188,246 @@ impl ScanState {
         tally
     }
 
-/// Returns the tally of the running count, unless that count was aborted.
-pub(super) fn running_tally(&mut self, down: &BTreeSet<NodeId>, generation: u64) -> Option<&mut RangeTally> {
-self.set_down(down);
-self.running.as_mut().filter(|_| self.generation == generation).map(|(_, tally)| tally)
-}
+    /// Returns the tally of the running count, unless that count was aborted.
+    pub(super) fn running_tally(
+        &mut self,
+        down: &BTreeSet<NodeId>,
+        generation: u64,
+    ) -> Option<&mut RangeTally> {
+        self.set_down(down);
+        self.running.as_mut().filter(|_| self.generation == generation).map(|(_, tally)| tally)
+    }
 
-/// Shows `found` until the running count ends.
-pub(super) fn raise_result(&mut self, found: &RangeTally) { self.result.raise_to(found); }
+    /// Shows `found` until the running count ends.
+    pub(super) fn raise_result(&mut self, found: &RangeTally) {
+        self.result.raise_to(found);
+    }
 
-/// Returns whether a count should start. `suspects` is the number of objects and segments that
-/// are reported to lack data.
-fn is_due(&self, conditions: &Conditions, prompt: Prompt, suspects: usize, now: Monotonic) -> bool {
-let Some(last) = self.finished.as_ref().filter(|it| it.conditions == *conditions) else { return true; };
-let is_stable = conditions.causes.impaired.is_empty() && self.result.is_clean() && self.evidence == Evidence::None && suspects == 0;
-let pause = match (prompt, is_stable) {
-(Prompt::Tick, true) => return false,
-(Prompt::Request, true) => last.duration.saturating_mul(ROUTINE_PAUSE_FACTOR),
-(Prompt::Tick, false) => TICK.max(last.duration.saturating_mul(PAUSE_FACTOR)),
-(Prompt::Request, false) => last.duration.saturating_mul(PAUSE_FACTOR),
-};
-now.since(last.ended) >= pause
+    /// Returns whether a count should start. `suspects` is the number of objects and segments that
+    /// are reported to lack data.
+    fn is_due(
+        &self,
+        conditions: &Conditions,
+        prompt: Prompt,
+        suspects: usize,
+        now: Monotonic,
+    ) -> bool {
+        let Some(last) = self.finished.as_ref().filter(|it| it.conditions == *conditions) else {
+            return true;
+        };
+        let is_stable = conditions.causes.impaired.is_empty()
+            && self.result.is_clean()
+            && self.evidence == Evidence::None
+            && suspects == 0;
+        let pause = match (prompt, is_stable) {
+            (Prompt::Tick, true) => return false,
+            (Prompt::Request, true) => last.duration.saturating_mul(ROUTINE_PAUSE_FACTOR),
+            (Prompt::Tick, false) => TICK.max(last.duration.saturating_mul(PAUSE_FACTOR)),
+            (Prompt::Request, false) => last.duration.saturating_mul(PAUSE_FACTOR),
+        };
+        now.since(last.ended) >= pause
     }
 }
 
 /// The state of the worker.
 pub(super) struct Scanner {
-pub(super) monitor: Arc<ObjectMonitor>,
-pub(super) conditions: Conditions,
-pub(super) durable: DurableState,
-/// The value of `durable` on disk.
-stored: DurableState,
-/// The segments that need no further search under the current [`Causes`].
-pub(super) searched: BTreeMap<ShardSegment, Searched>,
-/// The segments that every count searches until their data is complete.
-pub(super) suspects: BTreeSet<ShardSegment>,
-verification: Verification,
-/// The earliest time at which the fetch queue is read again.
-next_tick: Monotonic,
-/// The gossip facts that were last published.
-published: BTreeMap<&'static str, String>,
-/// The number of lost objects in the last complete count.
-lost: u64,
+    pub(super) monitor: Arc<ObjectMonitor>,
+    pub(super) conditions: Conditions,
+    pub(super) durable: DurableState,
+    /// The value of `durable` on disk.
+    stored: DurableState,
+    /// The segments that need no further search under the current [`Causes`].
+    pub(super) searched: BTreeMap<ShardSegment, Searched>,
+    /// The segments that every count searches until their data is complete.
+    pub(super) suspects: BTreeSet<ShardSegment>,
+    verification: Verification,
+    /// The earliest time at which the fetch queue is read again.
+    next_tick: Monotonic,
+    /// The gossip facts that were last published.
+    published: BTreeMap<&'static str, String>,
+    /// The number of lost objects in the last complete count.
+    lost: u64,
     /// The loss records that were last forwarded, with their receiver and the time of sending.
     forwarded: Option<(LossRecords, NodeId, Monotonic)>,
 }
 
 impl Scanner {
-async fn step(&mut self) -> NextStep {
-let next = NextStep::called(&self.monitor.wake).within(TICK);
-let request = self.monitor.state.lock().requests;
-let Ok(assignment) = self.monitor.catalog.assignment() else { return next };
-let is_tick = self.is_tick_due();
-self.observe(&assignment).await;
-let prompt = if request > *self.monitor.served.borrow() { Prompt::Request } else { Prompt::Tick };
-let is_ready = self.monitor.catalog.registry().unready().is_none();
-if is_ready && Box::pin(self.count_if_due(&assignment, prompt)).await.is_none() { return NextStep::now(); }
-self.monitor.served.send_replace(request);
-if is_ready && is_tick { Box::pin(self.verify(&assignment)).await; }
-let stored = self.store_state().await;
-next.with_error_of(&self.forward_losses(assignment.layout()).await.and(stored))
+    async fn step(&mut self) -> NextStep {
+        let next = NextStep::called(&self.monitor.wake).within(TICK);
+        let request = self.monitor.state.lock().requests;
+        let Ok(assignment) = self.monitor.catalog.assignment() else { return next };
+        let is_tick = self.is_tick_due();
+        self.observe(&assignment).await;
+        let prompt =
+            if request > *self.monitor.served.borrow() { Prompt::Request } else { Prompt::Tick };
+        let is_ready = self.monitor.catalog.registry().unready().is_none();
+        if is_ready && Box::pin(self.count_if_due(&assignment, prompt)).await.is_none() {
+            return NextStep::now();
+        }
+        self.monitor.served.send_replace(request);
+        if is_ready && is_tick {
+            Box::pin(self.verify(&assignment)).await;
+        }
+        let stored = self.store_state().await;
+        next.with_error_of(&self.forward_losses(assignment.layout()).await.and(stored))
     }
 
-pub(super) fn is_tick_due(&self) -> bool { self.monitor.clock().monotonic() >= self.next_tick }
+    pub(super) fn is_tick_due(&self) -> bool {
+        self.monitor.clock().monotonic() >= self.next_tick
+    }
 
-fn publish(&mut self, fact: &'static str, value: &str) {
-let published = self.published.entry(fact).or_default();
-if published != value {
-value.clone_into(published);
-self.monitor.gossip.publish(fact, value.to_owned());
-}
-}
+    fn publish(&mut self, fact: &'static str, value: &str) {
+        let published = self.published.entry(fact).or_default();
+        if published != value {
+            value.clone_into(published);
+            self.monitor.gossip.publish(fact, value.to_owned());
+        }
+    }
 
-/// Reports the data that this node lacks, and updates the conditions.
-pub(super) async fn observe(&mut self, assignment: &Assignment) {
-let (monitor, layout) = (Arc::clone(&self.monitor), assignment.layout());
-if self.is_tick_due() { Box::pin(self.report_queue(assignment)).await; }
-let has_unfetchable = monitor.catalog.blobs().unfetchable_extents() > 0;
-self.publish(UNFETCHABLE_FACT, if has_unfetchable { "yes" } else { "" });
-let (mut peers, rebalance) = (monitor.gossip.peers(), layout.course());
-peers.retain(|peer| layout.member(peer.node).is_some() && !rebalance.is_out(peer.node));
-self.durable.duties.observe(monitor.local_node(), layout, &peers);
-if let Err(error) = self.store_state().await { log::debug!(%error, "failed to store the state of object health"); }
-let down = assignment.down().clone();
-// The data that a plan moves is still on its former replicas.
-let is_only_moving = rebalance.goal.is_some() && down.is_empty();
-let behind = peers.iter().filter(|peer| is_set(peer, BACKLOG_FACT) && !is_only_moving);
-let flags = [facts::ZONE, facts::REBUILDING, UNFETCHABLE_FACT];
-let causes = Arc::new(Causes {
-plan: (rebalance.history.last().map(|commit| commit.version), rebalance.goal.is_some()),
-nodes: peers.iter().map(|it| (it.node, it.boot, flags.map(|fact| is_set(it, fact)))).collect(),
-impaired: behind.map(|peer| peer.node).chain(down.iter().copied()).collect(),
-down,
-});
-if causes != self.conditions.causes { self.searched.clear(); }
-let is_search_owed = self.durable.duties.is_search_owed() || peers.iter().any(|peer| is_set(peer, UNFETCHABLE_FACT));
-self.conditions = Conditions { causes, layout: Some(layout.version()), is_search_owed };
-}
+    /// Reports the data that this node lacks, and updates the conditions.
+    pub(super) async fn observe(&mut self, assignment: &Assignment) {
+        let (monitor, layout) = (Arc::clone(&self.monitor), assignment.layout());
+        if self.is_tick_due() {
+            Box::pin(self.report_queue(assignment)).await;
+        }
+        let has_unfetchable = monitor.catalog.blobs().unfetchable_extents() > 0;
+        self.publish(UNFETCHABLE_FACT, if has_unfetchable { "yes" } else { "" });
+        let (mut peers, rebalance) = (monitor.gossip.peers(), layout.course());
+        peers.retain(|peer| layout.member(peer.node).is_some() && !rebalance.is_out(peer.node));
+        self.durable.duties.observe(monitor.local_node(), layout, &peers);
+        if let Err(error) = self.store_state().await {
+            log::debug!(%error, "failed to store the state of object health");
+        }
+        let down = assignment.down().clone();
+        // The data that a plan moves is still on its former replicas.
+        let is_only_moving = rebalance.goal.is_some() && down.is_empty();
+        let behind = peers.iter().filter(|peer| is_set(peer, BACKLOG_FACT) && !is_only_moving);
+        let flags = [facts::ZONE, facts::REBUILDING, UNFETCHABLE_FACT];
+        let causes = Arc::new(Causes {
+            plan: (rebalance.history.last().map(|commit| commit.version), rebalance.goal.is_some()),
+            nodes: peers
+                .iter()
+                .map(|it| (it.node, it.boot, flags.map(|fact| is_set(it, fact))))
+                .collect(),
+            impaired: behind.map(|peer| peer.node).chain(down.iter().copied()).collect(),
+            down,
+        });
+        if causes != self.conditions.causes {
+            self.searched.clear();
+        }
+        let is_search_owed = self.durable.duties.is_search_owed()
+            || peers.iter().any(|peer| is_set(peer, UNFETCHABLE_FACT));
+        self.conditions = Conditions { causes, layout: Some(layout.version()), is_search_owed };
+    }
 
-async fn report_queue(&mut self, assignment: &Assignment) {
-let monitor = Arc::clone(&self.monitor);
-let started = monitor.clock().monotonic();
-let queued = monitor.catalog.blobs().prober().queued_objects(REPORTED_MAX).await;
-let (objects, is_complete) = queued.unwrap_or_else(|error| {
-log::debug!(%error, "failed to read the fetch queue");
-(BTreeSet::new(), false)
-});
-// An empty queue is slow to read until its deleted entries are compacted.
-let factor = if objects.is_empty() { ROUTINE_PAUSE_FACTOR } else { 1 };
-let pause = monitor.clock().monotonic().since(started).saturating_mul(factor);
-self.next_tick = deadline_in(monitor.clock(), pause.clamp(TICK, QUEUE_PAUSE_MAX));
-self.publish(BACKLOG_FACT, if is_complete { "" } else { "yes" });
-monitor.report_missing(assignment, objects).await;
-}
+    async fn report_queue(&mut self, assignment: &Assignment) {
+        let monitor = Arc::clone(&self.monitor);
+        let started = monitor.clock().monotonic();
+        let queued = monitor.catalog.blobs().prober().queued_objects(REPORTED_MAX).await;
+        let (objects, is_complete) = queued.unwrap_or_else(|error| {
+            log::debug!(%error, "failed to read the fetch queue");
+            (BTreeSet::new(), false)
+        });
+        // An empty queue is slow to read until its deleted entries are compacted.
+        let factor = if objects.is_empty() { ROUTINE_PAUSE_FACTOR } else { 1 };
+        let pause = monitor.clock().monotonic().since(started).saturating_mul(factor);
+        self.next_tick = deadline_in(monitor.clock(), pause.clamp(TICK, QUEUE_PAUSE_MAX));
+        self.publish(BACKLOG_FACT, if is_complete { "" } else { "yes" });
+        monitor.report_missing(assignment, objects).await;
+    }
 
-/// Publishes this node's search duty, and stores the durable state if it has changed.
-async fn store_state(&mut self) -> Result<(), ReplicationError> {
-let duty = serde_json::to_string(&self.durable.duties.own).unwrap_or_default();
-self.publish(DUTY_FACT, &duty);
-if self.durable != self.stored {
-let encoded = encode_format(&self.durable).map_err(|error| ReplicationError::Damaged(error.to_string()))?;
-let mut batch = Batch::new();
-batch.put(Family::Local, STATE_KEY, encoded);
-self.monitor.catalog.coordinator().replica().rows().commit(batch).await?;
-self.stored.clone_from(&self.durable);
-}
-Ok(())
-}
+    /// Publishes this node's search duty, and stores the durable state if it has changed.
+    async fn store_state(&mut self) -> Result<(), ReplicationError> {
+        let duty = serde_json::to_string(&self.durable.duties.own).unwrap_or_default();
+        self.publish(DUTY_FACT, &duty);
+        if self.durable != self.stored {
+            let encoded = encode_format(&self.durable)
+                .map_err(|error| ReplicationError::Damaged(error.to_string()))?;
+            let mut batch = Batch::new();
+            batch.put(Family::Local, STATE_KEY, encoded);
+            self.monitor.catalog.coordinator().replica().rows().commit(batch).await?;
+            self.stored.clone_from(&self.durable);
+        }
+        Ok(())
+    }
 
-/// Advances the verification, unless known problems would only be found again.
-async fn verify(&mut self, assignment: &Assignment) {
-if !self.monitor.state.lock().result.is_clean() { return; }
-let cursor = &mut self.durable.verification;
-match self.verification.step(&self.monitor.catalog, assignment, cursor).await {
-Ok(suspects) => self.suspects.extend(suspects),
-Err(error) => log::debug!(%error, "failed to list the shards to verify"),
-}
-}
+    /// Advances the verification, unless known problems would only be found again.
+    async fn verify(&mut self, assignment: &Assignment) {
+        if !self.monitor.state.lock().result.is_clean() {
+            return;
+        }
+        let cursor = &mut self.durable.verification;
+        match self.verification.step(&self.monitor.catalog, assignment, cursor).await {
+            Ok(suspects) => self.suspects.extend(suspects),
+            Err(error) => log::debug!(%error, "failed to list the shards to verify"),
+        }
+    }
 
-/// Replaces each suspect segment with the segments that now contain its keys on this node.
-fn update_suspects(&mut self, assignment: &Assignment) {
-let registry = self.monitor.catalog.registry();
-for old in std::mem::take(&mut self.suspects) {
-let exists = bucket_of(&old.routing).is_some_and(|id| !registry.is_deleted(id));
-let is_part = |it: &ShardSegment| exists && it.start >= old.start && old.end.as_ref().is_none_or(|end| it.start < *end);
-self.suspects.extend(assignment.led_segments(&old.routing).into_iter().filter(is_part));
-}
-}
+    /// Replaces each suspect segment with the segments that now contain its keys on this node.
+    fn update_suspects(&mut self, assignment: &Assignment) {
+        let registry = self.monitor.catalog.registry();
+        for old in std::mem::take(&mut self.suspects) {
+            let exists = bucket_of(&old.routing).is_some_and(|id| !registry.is_deleted(id));
+            let is_part = |it: &ShardSegment| {
+                exists
+                    && it.start >= old.start
+                    && old.end.as_ref().is_none_or(|end| it.start < *end)
+            };
+            self.suspects.extend(assignment.led_segments(&old.routing).into_iter().filter(is_part));
+        }
+    }
 
-/// Runs a count if one is due. Returns `None` if it was aborted because a node went down or
-/// returned.
-async fn count_if_due(&mut self, assignment: &Arc<Assignment>, prompt: Prompt) -> Option<()> {
-self.update_suspects(assignment);
-let (monitor, conditions) = (Arc::clone(&self.monitor), self.conditions.clone());
-let started = monitor.clock().monotonic();
-let reported = monitor.missing.lock().objects(started);
-let (generation, evidence) = {
-let mut state = monitor.state.lock();
-state.set_down(assignment.down());
-if !state.is_due(&conditions, prompt, reported.len() + self.suspects.len(), started) { return Some(()); }
-// The last result stays visible during the count, but it no longer describes every object.
-let is_outdated = state.finished.as_ref().is_some_and(|it| it.conditions != conditions);
-state.result.base.is_partial |= is_outdated;
-state.running = Some((started, RangeTally::default()));
-(state.generation, std::mem::replace(&mut state.evidence, Evidence::None))
-};
-let mut count = Count {
-missing: Box::pin(monitor.examine_missing(assignment, reported)).await,
-assignment: Arc::clone(assignment), started, generation, evidence,
-is_requested: prompt == Prompt::Request, is_unresolved: false,
-};
-Box::pin(self.count_all(&mut count)).await?;
-let mut state = monitor.state.lock();
-let (_, tally) = state.running.take().filter(|_| state.generation == generation)?;
-let is_rebuilding = conditions.causes.nodes.iter().any(|(_, _, [_, rebuilds, _])| *rebuilds);
-if conditions.is_search_owed && conditions == self.conditions && !count.is_unresolved && !is_rebuilding {
-self.durable.duties.own.owes_search = false;
-}
-let (total, ended) = (tally.total(), monitor.clock().monotonic());
-if total.lost() > std::mem::replace(&mut self.lost, total.lost()) {
-log::error!(objects = total.lost(), "found objects whose data is lost; run 'quorate object list --lost'");
-}
-state.result = tally;
-state.finished = Some(FinishedScan { conditions, ended, duration: ended.since(started) });
-export(&total);
-Some(())
+    /// Runs a count if one is due. Returns `None` if it was aborted because a node went down or
+    /// returned.
+    async fn count_if_due(&mut self, assignment: &Arc<Assignment>, prompt: Prompt) -> Option<()> {
+        self.update_suspects(assignment);
+        let (monitor, conditions) = (Arc::clone(&self.monitor), self.conditions.clone());
+        let started = monitor.clock().monotonic();
+        let reported = monitor.missing.lock().objects(started);
+        let (generation, evidence) = {
+            let mut state = monitor.state.lock();
+            state.set_down(assignment.down());
+            if !state.is_due(&conditions, prompt, reported.len() + self.suspects.len(), started) {
+                return Some(());
+            }
+            // The last result stays visible during the count, but it no longer describes every object.
+            let is_outdated = state.finished.as_ref().is_some_and(|it| it.conditions != conditions);
+            state.result.base.is_partial |= is_outdated;
+            state.running = Some((started, RangeTally::default()));
+            (state.generation, std::mem::replace(&mut state.evidence, Evidence::None))
+        };
+        let mut count = Count {
+            missing: Box::pin(monitor.examine_missing(assignment, reported)).await,
+            assignment: Arc::clone(assignment),
+            started,
+            generation,
+            evidence,
+            is_requested: prompt == Prompt::Request,
+            is_unresolved: false,
+        };
+        Box::pin(self.count_all(&mut count)).await?;
+        let mut state = monitor.state.lock();
+        let (_, tally) = state.running.take().filter(|_| state.generation == generation)?;
+        let is_rebuilding =
+            conditions.causes.nodes.iter().any(|(_, _, [_, rebuilds, _])| *rebuilds);
+        if conditions.is_search_owed
+            && conditions == self.conditions
+            && !count.is_unresolved
+            && !is_rebuilding
+        {
+            self.durable.duties.own.owes_search = false;
+        }
+        let (total, ended) = (tally.total(), monitor.clock().monotonic());
+        if total.lost() > std::mem::replace(&mut self.lost, total.lost()) {
+            log::error!(
+                objects = total.lost(),
+                "found objects whose data is lost; run 'quorate object list --lost'"
+            );
+        }
+        state.result = tally;
+        state.finished = Some(FinishedScan { conditions, ended, duration: ended.since(started) });
+        export(&total);
+        Some(())
     }
 
     /// Forwards the loss records to the next member that is up, so that they eventually reach every
@@ -401,24 +461,24 @@ impl ObjectMonitor {
     pub fn worker(self: &Arc<Self>) -> Worker {
         let step: Step<Scanner> = |scanner| scanner.step().map(Some).boxed();
         let stored = self.catalog.coordinator().replica().rows().get(Family::Local, STATE_KEY);
-let stored: DurableState = stored.ok().flatten().and_then(|it| decode_format(&it).ok()).unwrap_or_default();
-let (conditions, searched, suspects, verification, published) = <_>::default();
-let scanner = Scanner { monitor: Arc::clone(self), conditions, durable: stored.clone(), stored, searched, suspects, verification,
-next_tick: self.clock().monotonic(), published, lost: 0, forwarded: None };
+        let stored: DurableState =
+            stored.ok().flatten().and_then(|it| decode_format(&it).ok()).unwrap_or_default();
+        let (conditions, searched, suspects, verification, published) = <_>::default();
+        let scanner = Scanner {
+            monitor: Arc::clone(self),
+            conditions,
+            durable: stored.clone(),
+            stored,
+            searched,
+            suspects,
+            verification,
+            next_tick: self.clock().monotonic(),
+            published,
+            lost: 0,
+            forwarded: None,
+        };
         Worker::new("object health", NextStep::called(&self.wake).within(TICK), scanner, step)
     }
-
-
-
-
-
-
-
-
-
-
-
-
 
     /// Lowers the acknowledged count after lost objects were restored or deleted, so that a later
     /// loss is reported again.

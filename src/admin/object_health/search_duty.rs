@@ -50,7 +50,8 @@ impl SearchDuties {
         let is_out = |node: NodeId| layout.course().is_out(node);
         self.others.retain(|node, duty| {
             let has_left = !members.contains(node);
-            self.own.owes_search |= has_left || (is_out(*node) && std::mem::take(&mut duty.owes_search));
+            self.own.owes_search |=
+                has_left || (is_out(*node) && std::mem::take(&mut duty.owes_search));
             !has_left
         });
         for peer in peers {

@@ -220,7 +220,8 @@ impl Catalog {
     ) -> Result<InspectedPage, InspectError> {
         let layout = self.coordinator.layout().map_err(CatalogError::from)?;
         let segment = layout.segment_of_key(routing, &cursor.from);
-        let page = self.inspect_page(bucket, &segment, cursor, ANY_KEYS).await?; Ok(InspectedPage { next: page.next.or_else(|| cursor.after(bucket, &segment)), ..page })
+        let page = self.inspect_page(bucket, &segment, cursor, ANY_KEYS).await?;
+        Ok(InspectedPage { next: page.next.or_else(|| cursor.after(bucket, &segment)), ..page })
     }
 
     /// Works like [`Catalog::inspect_shard`] for one segment of an index shard.
@@ -231,45 +232,56 @@ impl Catalog {
         segment: &ShardSegment,
         cursor: &ShardCursor,
     ) -> Result<InspectedPage, InspectError> {
-        let page = self.inspect_page(bucket, segment, cursor, ANY_KEYS).await?; Ok(InspectedPage { next: page.next.or_else(|| cursor.next_table(bucket)), ..page })
+        let page = self.inspect_page(bucket, segment, cursor, ANY_KEYS).await?;
+        Ok(InspectedPage { next: page.next.or_else(|| cursor.next_table(bucket)), ..page })
     }
 
     /// Checks the versions of one key, or the first objects in the key range of a pack. The result
-/// has a next position if some of them may have been left out.
-#[doc(hidden)]
-pub async fn inspect_object(&self, bucket: &BucketRecord, segment: &ShardSegment, name: &ObjectName) -> Result<InspectedPage, InspectError> {
-let separator = name.sort.iter().position(|byte| *byte == ObjectName::PACK_SEPARATOR);
-let first = name.sort.slice(..separator.unwrap_or(name.sort.len()));
-let (current, noncurrent) = match separator {
-Some(_) => (ANY_KEYS, ANY_KEYS),
-None => ((first.clone(), 1), (versions_of_key(&first), PAGE_OBJECTS)),
-};
-let cursor = ShardCursor { is_noncurrent: false, from: first.clone() };
-let mut page = Box::pin(self.inspect_page(bucket, segment, &cursor, current)).await?;
-page.next.take_if(|_| separator.is_none());
-if bucket.is_versioned() {
-let cursor = ShardCursor { is_noncurrent: true, from: versions_prefix(&first) };
-let older = Box::pin(self.inspect_page(bucket, segment, &cursor, noncurrent)).await?;
-page.examined += older.examined;
-page.at_risk.extend(older.at_risk);
-page.incomplete_partitions.extend(older.incomplete_partitions);
-page.next = page.next.or(older.next);
-}
-Ok(page)
-}
+    /// has a next position if some of them may have been left out.
+    #[doc(hidden)]
+    pub async fn inspect_object(
+        &self,
+        bucket: &BucketRecord,
+        segment: &ShardSegment,
+        name: &ObjectName,
+    ) -> Result<InspectedPage, InspectError> {
+        let separator = name.sort.iter().position(|byte| *byte == ObjectName::PACK_SEPARATOR);
+        let first = name.sort.slice(..separator.unwrap_or(name.sort.len()));
+        let (current, noncurrent) = match separator {
+            Some(_) => (ANY_KEYS, ANY_KEYS),
+            None => ((first.clone(), 1), (versions_of_key(&first), PAGE_OBJECTS)),
+        };
+        let cursor = ShardCursor { is_noncurrent: false, from: first.clone() };
+        let mut page = Box::pin(self.inspect_page(bucket, segment, &cursor, current)).await?;
+        page.next.take_if(|_| separator.is_none());
+        if bucket.is_versioned() {
+            let cursor = ShardCursor { is_noncurrent: true, from: versions_prefix(&first) };
+            let older = Box::pin(self.inspect_page(bucket, segment, &cursor, noncurrent)).await?;
+            page.examined += older.examined;
+            page.at_risk.extend(older.at_risk);
+            page.incomplete_partitions.extend(older.incomplete_partitions);
+            page.next = page.next.or(older.next);
+        }
+        Ok(page)
+    }
 
-/// Returns the availability that the metadata of all objects in `segment` shares.
-#[doc(hidden)]
-pub fn metadata_availability(&self, bucket: &BucketRecord, segment: &ShardSegment) -> Result<Availability, CatalogError> {
-Ok(self.metadata_health(bucket, &segment.routing, &segment.start)?.availability)
-}
+    /// Returns the availability that the metadata of all objects in `segment` shares.
+    #[doc(hidden)]
+    pub fn metadata_availability(
+        &self,
+        bucket: &BucketRecord,
+        segment: &ShardSegment,
+    ) -> Result<Availability, CatalogError> {
+        Ok(self.metadata_health(bucket, &segment.routing, &segment.start)?.availability)
+    }
 
-/// Checks one page. The page has no next position if the segment ends in the cursor's table.
+    /// Checks one page. The page has no next position if the segment ends in the cursor's table.
     async fn inspect_page(
         &self,
         bucket: &BucketRecord,
         segment: &ShardSegment,
-        cursor: &ShardCursor, bounds: PageBounds,
+        cursor: &ShardCursor,
+        bounds: PageBounds,
     ) -> Result<InspectedPage, InspectError> {
         let first = (&cursor.from).max(&segment.start);
         let metadata = self.metadata_health(bucket, &segment.routing, first)?;
@@ -324,7 +336,8 @@ Ok(self.metadata_health(bucket, &segment.routing, &segment.start)?.availability)
         &self,
         bucket: &BucketRecord,
         segment: &ShardSegment,
-        cursor: &ShardCursor, (prefix, max): PageBounds,
+        cursor: &ShardCursor,
+        (prefix, max): PageBounds,
     ) -> Result<(Vec<StoredVersion>, Option<ShardCursor>), CatalogError> {
         let routing = &segment.routing;
         let table = if cursor.is_noncurrent { TableId::Versions } else { TableId::Objects };

@@ -33,7 +33,10 @@ impl Node {
     /// replica, and an extent whose rows were all lost.
     pub(crate) async fn check_objects(&self, inventory: &mut Inventory) -> ClusterObjects {
         // A replica that has restarted does not know what it missed until it is verified again.
-let is_missing = inventory.partitions.iter().any(|it| it.rows_missing > 0 || (it.ever_proven && it.fully_proven_at.is_none()));
+        let is_missing = inventory
+            .partitions
+            .iter()
+            .any(|it| it.rows_missing > 0 || (it.ever_proven && it.fully_proven_at.is_none()));
         let evidence = if is_missing { Evidence::BytesMissing } else { Evidence::None };
         let objects = self.object_monitor.gather(evidence).await.unwrap_or_else(|error| {
             log::warn!(%error, "failed to gather object health");
