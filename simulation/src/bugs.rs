@@ -418,4 +418,19 @@ pub const NAMED: &[Bug] = &[
         ("site_merge", "losing_write_with_a_customer_key_is_saved"),
         "a write is lost",
     ),
+    test(
+        ("hub-skips-second-pass", "The hub of a round does not distribute the collected rows."),
+        ("costs", "anti_entropy::one_round_carries_rows_between_all_replicas"),
+        "a verified replica lacks rows",
+    ),
+    test(
+        ("journal-trusted", "An exchange ignores differences that no journal lists."),
+        ("costs", "anti_entropy::wrong_journal_hides_no_difference"),
+        "a verified replica lacks rows",
+    ),
+    test(
+        ("tombstone-index-trusted", "A purge erases every row that the index lists."),
+        ("costs", "anti_entropy::wrong_tombstone_index_erases_no_live_row"),
+        "the purge erased the wrong rows",
+    ),
 ];

@@ -14,6 +14,9 @@ use crate::tasks::running_task;
 pub struct Cost {
     /// The number of rows that lookups and scans returned.
     pub rows_read: u64,
+    /// The number of Merkle leaves that scans returned. They do not count as rows, because a tree
+    /// has at most 1,024 leaves at any size.
+    pub leaves_read: u64,
     /// The number of rows put, deleted or incremented.
     pub rows_written: u64,
     /// The size of the keys and values of those rows, in bytes.

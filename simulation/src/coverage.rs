@@ -122,6 +122,7 @@ pub const MARKS: &[&str] = &[
     "an accept does not resurrect a purged row",
     "an actor replaces its increments with their sum",
     "an exchange erases a row that the peer purged",
+    "an exchange scans a partition",
     "an expired hint is delivered to the other replicas",
     "an extent is fetched",
     "an extent is freed",

@@ -236,7 +236,13 @@ fn scan_range(
             return;
         }
         io_counters::count(|counters| counters.rows_read += 1);
-        costs::count(|cost| cost.rows_read += 1);
+        costs::count(|cost| {
+            if is_merkle_leaf(family, key) {
+                cost.leaves_read += 1;
+            } else {
+                cost.rows_read += 1;
+            }
+        });
         from = match visit(key, value) {
             Visit::Stop => return,
             Visit::Seek(target) if target.as_slice() > key.as_ref() => {
@@ -245,6 +251,11 @@ fn scan_range(
             Visit::Next | Visit::Seek(_) => Bound::Excluded((family, key.clone())),
         };
     }
+}
+
+/// Returns whether a row is a leaf of a Merkle tree, as opposed to another sum in the same family.
+fn is_merkle_leaf(family: Family, key: &[u8]) -> bool {
+    family == Family::Leaves && matches!(key, [..0x20, _, _, _, _, _, ..4, _])
 }
 
 fn apply(rows: &mut Rows, operation: &Operation) -> (Family, Bytes, Option<Bytes>) {
