@@ -24,8 +24,12 @@ CHUNK_BYTES = 256 << 10
 EXTENT_BYTES_MAX = 64 * MIB
 # An object of an erasure-coded class is packed if it is shorter than this many stripes.
 PACKED_STRIPES = 4
-# Each replica or fragment of an extent has a row in the tables `extent_rows`, `extents` and `chunks`.
-ROWS_PER_FRAGMENT = 3
+# Each replica or fragment of an extent has a row in the tables `extent_rows`, `extents` and `chunks`, and one in
+# the job index. Each replica of an object record also has a row in that index.
+ROWS_PER_FRAGMENT = 4
+ROWS_PER_RECORD = 2
+# The part of store.scrub_interval over which a disk is read.
+SCRUB_SHARE = 0.9
 # The limits on concurrent fetches, from src/blob/fetch_throttle.rs and src/blob/fetcher.rs.
 FETCHES_PER_DISK = 8
 FETCHES_MIN = 4
@@ -38,8 +42,11 @@ REBUILD_STRIPES = 4
 # The compressed size of an object record, and its share of indexes and filters, from docs/benchmarks.md.
 RECORD_DISK_BYTES = 121
 INDEX_BYTES_PER_ROW = 6.3
-# The uncompressed size of a fragment's three rows.
+# The uncompressed size of a fragment's rows in the three tables.
 FRAGMENT_DISK_BYTES = 417
+# The estimated sizes of their rows in the job index, after prefix compression and with keys of 31 bytes.
+RECORD_JOB_BYTES = 51
+FRAGMENT_JOB_BYTES = 25
 
 
 def option(default: float, meaning: str) -> Any:
@@ -57,7 +64,9 @@ class Inputs:
     fill: float = option(0.8, "fraction of the disks that may be used")
     zones: float = option(4, "number of zones, which are assumed to have equal size")
     pack_mib: float = option(32, "packing.size in MiB")
-    pack_live: float = option(0.85, "mean fraction of live data in packs; at least 0.7 because of repacking")
+    pack_live: float = option(0.925, "mean fraction of live data in packs; at least 0.85 because of repacking")
+    segment_live: float = option(0.95, "mean fraction of live data in segments; at least 0.9 because of compaction")
+    scrub_days: float = option(14, "store.scrub_interval in days")
     fetch_mib: float = option(256, "repair.fetch_rate in MiB/s")
     step_ms: float = option(100, "time for one round of reads from peers, or for one sync, in milliseconds")
     disk_mib: float = option(100, "sequential rate of a disk that is available to background work, in MiB/s")
@@ -125,7 +134,7 @@ class Plan:
             self.extents = extent_bytes / (inputs.pack_mib * MIB)
         else:
             self.extents = inputs.objects * math.ceil(size / EXTENT_BYTES_MAX)
-        self.raw_bytes = extent_bytes * scheme.width / scheme.data
+        self.raw_bytes = extent_bytes * scheme.width / scheme.data / inputs.segment_live
         node_capacity = inputs.disks * inputs.disk_terabytes * 1e12 * inputs.fill
         # A node can be rebuilt only if another node is free to take each of its fragments.
         self.nodes = max(math.ceil(self.raw_bytes / node_capacity), max(scheme.width, scheme.metadata_replicas) + 1)
@@ -135,12 +144,15 @@ class Plan:
 
         records = inputs.objects * scheme.metadata_replicas / self.nodes
         fragments = self.extents * scheme.width / self.nodes
-        self.rows = records + ROWS_PER_FRAGMENT * fragments
+        self.rows = ROWS_PER_RECORD * records + ROWS_PER_FRAGMENT * fragments
         self.metadata_bytes = records * RECORD_DISK_BYTES + fragments * FRAGMENT_DISK_BYTES
+        self.metadata_bytes += records * RECORD_JOB_BYTES + fragments * FRAGMENT_JOB_BYTES
         self.index_bytes = self.rows * INDEX_BYTES_PER_ROW
         self.range_records = inputs.objects / (RANGES_PER_NODE_MAX * self.nodes)
 
-        node_bytes, fragment = self.raw_bytes / self.nodes, extent_bytes / self.extents / scheme.data
+        self.scrub_rate = self.raw_bytes / self.nodes / inputs.disks / (SCRUB_SHARE * inputs.scrub_days * 86_400)
+        node_bytes = self.raw_bytes * inputs.segment_live / self.nodes
+        fragment = extent_bytes / self.extents / scheme.data
         # A node restores its own failed disk. The partitions of a failed node go to other nodes in its zone.
         partitions_held = self.partitions * scheme.width / self.cluster_nodes
         receivers = max(1, min(self.cluster_nodes / inputs.zones - 1, partitions_held))
@@ -186,6 +198,7 @@ FIGURES: dict[str, Callable[[Plan], str]] = {
     "Records per range (millions)": lambda plan: f"{plan.range_records / 1e6:,.1f}",
     "Metadata per node (GB)": lambda plan: f"{plan.metadata_bytes / 1e9:,.0f}",
     "Indexes and filters per node (GB)": lambda plan: f"{plan.index_bytes / 1e9:,.1f}",
+    "Scrub reads per disk (MB/s)": lambda plan: f"{plan.scrub_rate / 1e6:,.1f}",
     "Rebuild of a disk (hours)": lambda plan: f"{plan.disk_rebuild / 3600:,.1f}",
     "Rebuild of a node (hours)": lambda plan: f"{plan.node_rebuild / 3600:,.1f}",
     "Loss of a given object per year": lambda plan: f"{plan.object_loss:.0e}",
@@ -214,8 +227,8 @@ def main() -> None:
         if not math.isfinite(value) or value < 0 or (value == 0 and not may_be_zero):
             parser.error(f"--{name.replace('_', '-')} must be a positive number")
     inputs = Inputs(**options)
-    if max(inputs.fill, inputs.pack_live) > 1:
-        parser.error("--fill and --pack-live must be at most 1")
+    if max(inputs.fill, inputs.pack_live, inputs.segment_live) > 1:
+        parser.error("--fill, --pack-live and --segment-live must be at most 1")
     if inputs.petabytes * 1e15 / inputs.objects <= INLINE_MAX:
         parser.error("objects of up to 16 KiB are stored in the metadata tables, which this model does not cover")
     print(table([Plan(inputs, scheme) for scheme in schemes]))

@@ -17,7 +17,7 @@ Inputs, Plan, Scheme = MODULE["Inputs"], MODULE["Plan"], MODULE["Scheme"]
 YEAR = 365.25 * 86400
 # A billion objects of 1 MB, on nodes with 50 TB of usable space that fetch 100 MB/s.
 ROUND = Inputs(
-    petabytes=1, objects=1e9, disks=10, disk_terabytes=10, fill=0.5, zones=3,
+    petabytes=1, objects=1e9, disks=10, disk_terabytes=10, fill=0.5, zones=3, segment_live=1,
     pack_mib=50e6 / 2**20, pack_live=0.75, fetch_mib=100e6 / 2**20, disk_failures=0.01, node_failures=0,
 )
 
@@ -30,7 +30,8 @@ def test_replicas():
     plan = Plan(ROUND, Scheme.parse("3"))
 
     assert (plan.raw_bytes, plan.nodes, plan.clusters, plan.partitions) == (3e15, 60, 1, 4096)
-    assert plan.rows == pytest.approx(50e6 * 4)
+    assert plan.rows == pytest.approx(50e6 * 6)
+    assert plan.scrub_rate == pytest.approx(5e12 / (12.6 * 86400))
     assert plan.disk_rebuild == pytest.approx(50_000)
     assert plan.node_rebuild == pytest.approx(1800 + 500_000 / 19)
     assert plan.object_loss == pytest.approx(3 * 0.01 * (0.01 * 50_000 / YEAR) ** 2, rel=1e-6, abs=0)
@@ -41,14 +42,14 @@ def test_small_objects_are_packed_and_peers_share_the_k_reads_of_a_rebuild() -> 
     plan = Plan(ROUND, Scheme.parse("4+2"))
 
     assert (plan.raw_bytes, plan.nodes) == (pytest.approx(2e15), 40)
-    assert plan.rows == pytest.approx((5e9 + 3 * 6 * 1e15 / 0.75 / 50e6) / 40)
+    assert plan.rows == pytest.approx((2 * 5e9 + 4 * 6 * 1e15 / 0.75 / 50e6) / 40)
     assert plan.disk_rebuild == pytest.approx(50_000)
     assert plan.node_rebuild == pytest.approx(1800 + 500_000 * 5 / 39)
 
 
 @pytest.mark.parametrize("disks", [12, 24])
 def test_defaults_restore_a_full_disk_within_a_day_and_give_eleven_nines(disks: int) -> None:
-    plan = Plan(Inputs(disks=disks, fill=1), Scheme.parse("10+4"))
+    plan = Plan(Inputs(disks=disks, fill=1, segment_live=1), Scheme.parse("10+4"))
 
     assert plan.disk_rebuild < 24 * 3600
     assert plan.object_loss < 1e-11
@@ -69,6 +70,12 @@ def test_constants_match_the_code() -> None:
     assert f"const IN_FLIGHT_KIB_MAX: u32 = {MODULE['IN_FLIGHT_KIB_MAX'] >> 10} << 10;" in code
     assert f"const RATE_PER_FETCH: ByteCount = ByteCount::mib({MODULE['RATE_PER_FETCH'] >> 20});" in code
     assert f"const DEFAULT_RATE_WITH_CLIENTS: ByteCount = ByteCount::mib({Inputs().fetch_mib});" in code
+
+
+def test_dead_bytes_in_segments_take_space_but_are_not_rebuilt() -> None:
+    plan = Plan(dataclasses.replace(ROUND, segment_live=0.5), Scheme.parse("3"))
+
+    assert (plan.raw_bytes, plan.disk_rebuild) == (6e15, pytest.approx(25_000))
 
 
 def test_large_objects_have_their_own_extents():
