@@ -287,7 +287,7 @@ impl GarbageCollector {
                 let is_next_key = rows.last().is_none_or(|(last, _)| last.object != name.object);
                 if rows.len() >= PAGE_ROWS && (is_next_key || rows.len() >= 64 * PAGE_ROWS) {
                     // The boundary is retained, so it must precede all later entries of the key.
-                    let id_bytes = if is_next_key { name.id.len() } else { 0 };
+                    let id_bytes = usize::from(is_next_key) * name.id.len();
                     next = Some(key[..key.len() - id_bytes].to_vec());
                     return Visit::Stop;
                 }

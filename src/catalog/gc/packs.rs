@@ -97,7 +97,7 @@ impl GarbageCollector {
     ) -> Result<(Vec<PackNotes>, Option<Vec<u8>>), CatalogError> {
         let page = self.catalog.coordinator.replica().rows().scan_with(move |meta| {
             let (mut packs, mut next, mut count) = (Vec::<PackNotes>::new(), None, 0);
-            meta.scan(Family::Unrefs, &range, &mut |key, value| {
+            meta.scan(Family::Unrefs, &range, &mut |_, value| {
                 let Ok(note) = decode_format::<PackNote>(value) else {
                     log::error!("skipped a corrupt pack note");
                     return Visit::Next;

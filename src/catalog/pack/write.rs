@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 
 use crate::error::CatalogError;
 use crate::jobs::stripe_bytes;
-use crate::objects::BodySwap;
+use crate::objects::{BodySwap, extent_write_params};
 use crate::rows::{BodyLocation, PackedBody};
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
