@@ -15,7 +15,7 @@ use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::{Presence, TableId};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{log, probe};
+use quorate_base::env::probe;
 use quorate_base::reconfiguration::{PurgeAgreement, ReplicaAssignments, may_purge_tombstones};
 use quorate_base::ring::Partition;
 use quorate_base::types::NodeId;
