@@ -270,6 +270,11 @@ pub const NAMED: &[Bug] = &[
         "the backup is overwritten",
     ),
     test(
+        ("stale-writer-overwrites-account-log", "A stale node writes to an account's log."),
+        ("costs", "registry::a_stale_node_cannot_corrupt_the_log_of_an_account"),
+        "the log is unreadable",
+    ),
+    test(
         ("stale-read-removes-expired", "A read of one replica removes an expired set."),
         ("strong", "replicas::expiry::read_that_misses_a_renewal_removes_no_member"),
         "a member is lost",

@@ -19,7 +19,7 @@ def test_concurrent_changes_to_a_large_account_reach_every_site(new_cluster: Cal
     for name in wanted:
         account.iam.create_user(UserName=name)
     consent = ["--site-admin-url", remote.admin_url, "--site-token", west.token]
-    own = ["--local-name", "east", "--local-url", east.nodes[0].endpoint]
+    own = ["--local-name", "east"]
     east.nodes[0].cli("site", "add", "west", remote.endpoint, *consent, *own)
     nodes = [*east.nodes[1:], remote]
     iams = [client(node, "iam", account.key) for node in nodes]
