@@ -18,9 +18,8 @@ pub(crate) mod admin {
 
 pub(crate) mod blob {
     pub use crate::blob::{
-        BlobRepairSettings as UpkeepSettings, ErasureCoding as Coded,
-        ExportedWriteParams as NewBytes, ExtentWriteHook as ExtentCompanion, FetchStats as Fetches,
-        InlineSpaceGuard as SmallBodies,
+        BlobRepairSettings as UpkeepSettings, BlobWriteParams as NewBytes, ErasureCoding as Coded,
+        ExtentWriteHook as ExtentCompanion, FetchStats as Fetches, InlineSpaceGuard as SmallBodies,
     };
 }
 
