@@ -1,5 +1,6 @@
 """Anti-entropy and purging in a cluster that mixes this release with 0e08512, which maintains no repair indexes."""
 
+import urllib.request
 from collections.abc import Callable
 
 import pytest
@@ -30,7 +31,11 @@ def wait_until_purged(nodes: list[Node], count: int) -> None:
 
 
 def differing_leaves(nodes: list[Node], how: str) -> float:
-    return float(sum(node.metric(f'quorate_repair_differing_leaves_total{{how="{how}"}}') for node in nodes))
+    series, lines = f'quorate_repair_differing_leaves_total{{how="{how}"}} ', []
+    for node in nodes:
+        with urllib.request.urlopen(f"{node.admin_url}/metrics", timeout=5) as response:
+            lines += response.read().decode().splitlines()
+    return sum(float(line.removeprefix(series)) for line in lines if line.startswith(series))
 
 
 @pytest.mark.lengthy
