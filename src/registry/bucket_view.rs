@@ -12,7 +12,7 @@ use quorate_cluster::tables::{BucketView, SloppyBuckets, TableId};
 
 use super::rows::{BucketRow, BucketState};
 use super::service::Registry;
-use super::shards::partitions_of_bucket;
+use super::shards::{partitions_of_bucket, shard_routing};
 
 impl Registry {
     /// Returns whether the cache has every bucket change that was committed before `time`.
@@ -53,6 +53,15 @@ impl BucketView for Registry {
             true => SloppyBuckets::InPartition,
             false => SloppyBuckets::Elsewhere,
         }
+    }
+
+    fn take_deleted_buckets(&self, layout: &Layout) -> Vec<Partition> {
+        let mut partitions = Vec::new();
+        for (bucket, shards) in self.cache.take_deleted() {
+            let shards = (0..shards.max(1)).map(|shard| shard_routing(bucket, shard));
+            partitions.extend(shards.flat_map(|routing| layout.partitions_of_shard(&routing)));
+        }
+        partitions
     }
 
     async fn merge_buckets(&self, peer: NodeId) -> bool {

@@ -45,6 +45,8 @@ struct Tables {
     index: BucketIndex,
     /// State and epoch of each bucket, including deleted buckets.
     states: BTreeMap<BucketId, (BucketState, u64)>,
+    /// The deleted buckets that purging has not been told of, with their number of index shards.
+    newly_deleted: Vec<(BucketId, u16)>,
     names: BTreeMap<BucketId, String>,
     /// Names of the buckets that have server access logging enabled.
     logged: BTreeSet<String>,
@@ -304,6 +306,11 @@ impl RegistryCache {
         cached.filter(|it| predicate(&it.row)).map(|it| it.row.name.clone()).collect()
     }
 
+    /// Returns the ID and shard count of each bucket that was deleted since the previous call.
+    pub(super) fn take_deleted(&self) -> Vec<(BucketId, u16)> {
+        std::mem::take(&mut self.tables.write().newly_deleted)
+    }
+
     /// Returns whether a bucket is known to be permanently deleted.
     pub(super) fn is_deleted(&self, bucket: BucketId) -> bool {
         self.tables
@@ -421,14 +428,15 @@ fn apply_bucket(tables: &mut Tables, row: BucketRow) {
         return;
     }
     if let Some(replaced) = tables.buckets.get(&name).filter(|cached| cached.row.id != row.id) {
-        tables.states.insert(replaced.row.id, (BucketState::Deleted, replaced.row.epoch));
+        let BucketRow { id, index_shards, epoch, .. } = replaced.row;
+        tables.set_state((id, index_shards), BucketState::Deleted, epoch);
     }
     // A node that has restarted or was down may have no other record of the earlier buckets with
     // this name.
     for deleted in &row.former {
-        tables.states.insert(*deleted, (BucketState::Deleted, row.epoch));
+        tables.set_state((*deleted, row.index_shards), BucketState::Deleted, row.epoch);
     }
-    tables.states.insert(row.id, (row.state, row.epoch));
+    tables.set_state((row.id, row.index_shards), row.state, row.epoch);
     tables.names.insert(row.id, name.clone());
     if row.state != BucketState::Deleted && row.settings.logging.is_some() {
         tables.logged.insert(name.clone());
@@ -446,6 +454,13 @@ fn apply_bucket(tables: &mut Tables, row: BucketRow) {
 }
 
 impl Tables {
+    fn set_state(&mut self, (bucket, shards): (BucketId, u16), state: BucketState, epoch: u64) {
+        let before = self.states.insert(bucket, (state, epoch)).map(|(state, _)| state);
+        if state == BucketState::Deleted && before != Some(state) {
+            self.newly_deleted.push((bucket, shards));
+        }
+    }
+
     /// Iterates over the credential rows whose IDs start with `prefix`.
     fn with_prefix<'a>(
         &'a self,

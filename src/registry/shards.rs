@@ -12,7 +12,7 @@ use super::records::BucketRecord;
 
 /// Returns the routing key of one index shard. The hash of the routing key selects the shard's
 /// partition.
-fn shard_routing(bucket: BucketId, shard: u16) -> Bytes {
+pub(super) fn shard_routing(bucket: BucketId, shard: u16) -> Bytes {
     let mut routing = Vec::with_capacity(18);
     routing.extend_from_slice(bucket.as_bytes());
     routing.extend_from_slice(&shard.to_be_bytes());

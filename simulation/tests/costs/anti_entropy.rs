@@ -251,6 +251,7 @@ fn idle_repair_does_not_depend_on_the_number_of_buckets() {
                 harness.put(&bucket, 0..8, 1).await;
             }
             harness.sleep(100).await;
+            harness.bucket("one-more", Level::Strong).await;
             repair_cost_of(harness.sleep(80)).await
         })
     });

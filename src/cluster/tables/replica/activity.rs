@@ -77,9 +77,4 @@ impl Activity {
     pub(in crate::tables) fn request_sweep(&self, partition: Partition) {
         self.with(partition, |state| state.is_swept = false);
     }
-
-    /// Records that a bucket may have been deleted.
-    pub(super) fn request_all_sweeps(&self) {
-        self.partitions.lock().values_mut().for_each(|state| state.is_swept = false);
-    }
 }

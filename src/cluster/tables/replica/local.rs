@@ -506,9 +506,6 @@ impl Replica {
     ) -> Result<(), ReplicationError> {
         if let (Some(watcher), Some(record)) = (self.watchers.get(&row.table), changed) {
             watcher(&row.sort, &record);
-            if row.table == TableId::Buckets {
-                self.activity.request_all_sweeps();
-            }
             self.rows.barrier().await?;
         }
         Ok(())

@@ -32,6 +32,10 @@ pub trait BucketView: Send + Sync {
         known_until: HybridTime,
     ) -> SloppyBuckets;
 
+    /// Returns the partitions of the buckets whose deletion this node has learned of since the
+    /// previous call.
+    fn take_deleted_buckets(&self, layout: &Layout) -> Vec<Partition>;
+
     /// Merges the buckets of `peer`. Returns whether this node then has every change that `peer`
     /// had.
     async fn merge_buckets(&self, peer: NodeId) -> bool;

@@ -115,6 +115,10 @@ impl Repair {
         watermarks: PurgeWatermarks,
     ) -> Result<u64, ReplicationError> {
         let activity = &self.coordinator.replica().activity;
+        if let Some(buckets) = self.buckets.get() {
+            let affected = buckets.take_deleted_buckets(&*self.coordinator.layout()?);
+            affected.into_iter().for_each(|partition| activity.request_sweep(partition));
+        }
         if !activity.begin_sweep(partition) {
             return Ok(0);
         }
