@@ -3,19 +3,23 @@
 //! # Failure handling
 //! - *The disk is busy, or client requests are waiting.* Steps are small, and the pause between
 //!   them grows with the backlog.
+//! - *A disk is slow or hangs.* Each disk has its own task, so the other disks continue.
 //! - *The disk is nearly full.* The threshold of dead bytes for compacting a segment is lowered.
 //! - *Segments stay less than half dead.* The threshold is also lowered once a node is quiet, or
 //!   once the dead bytes are an hour old.
 //! - *A chunk that must be moved is corrupt.* Its segment is retained, and the extent is queued for
 //!   repair.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::join_all;
+use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use quorate_base::env::{Monotonic, NextStep, Step, Worker, blocking, log};
+use quorate_base::env::{Monotonic, NextStep, Step, TaskHandle, Worker, blocking, log};
+use quorate_base::types::DiskId;
 use quorate_store::{
     CompactionLimits, CompactionStep, DiskSpace, SETTLED_DEAD_PERCENT, SegmentLog, StoreError,
 };
@@ -46,50 +50,91 @@ const QUIET_PERIOD: Duration = Duration::from_secs(120);
 
 /// The worker state that schedules compaction of this node's segment logs.
 pub(super) struct Compactor {
-    context: Arc<BlobContext>,
-    registrar: ExtentRegistrar,
+    shared: Arc<DiskCompactor>,
     /// The node's live bytes, and the time since which that number has not changed.
     live: Option<(u64, Monotonic)>,
+    runs: BTreeMap<DiskId, Run>,
+}
+
+/// A task that compacts one disk until that disk is idle.
+struct Run {
+    result: oneshot::Receiver<Result<(), StoreError>>,
+    _task: TaskHandle,
+}
+
+/// The state that the tasks of all disks share.
+struct DiskCompactor {
+    context: Arc<BlobContext>,
+    registrar: ExtentRegistrar,
+    /// Whether the node's live bytes have not changed for `QUIET_PERIOD`.
+    is_quiet: AtomicBool,
 }
 
 impl Compactor {
     pub(super) fn new(context: &Arc<BlobContext>, registrar: &ExtentRegistrar) -> Self {
-        Self { context: Arc::clone(context), registrar: registrar.clone(), live: None }
+        let (context, registrar) = (Arc::clone(context), registrar.clone());
+        let shared = DiskCompactor { context, registrar, is_quiet: AtomicBool::new(false) };
+        Self { shared: Arc::new(shared), live: None, runs: BTreeMap::new() }
     }
 
     /// Returns the compaction worker.
     pub(super) fn worker(self) -> Worker {
-        let step: Step<Self> = |compactor| compactor.compact_next().boxed();
+        let step: Step<Self> = |compactor| async move { compactor.supervise() }.boxed();
         Worker::new("compaction", NextStep::now(), self, step)
     }
 
-    fn now(&self) -> Monotonic {
-        self.context.coordinator.context().clock.monotonic()
+    /// Collects the results of the tasks that have ended, and starts a task for each idle disk.
+    fn supervise(&mut self) -> Option<NextStep> {
+        let mut outcome = Ok(());
+        self.runs.retain(|_, run| match run.result.try_recv() {
+            Ok(Err(error)) => {
+                outcome = Err(error);
+                false
+            }
+            other => matches!(other, Err(TryRecvError::Empty)),
+        });
+        match &outcome {
+            Err(error @ (StoreError::Stopped { .. } | StoreError::Stopping)) => {
+                log::error!(%error, "compaction stopped");
+                return None;
+            }
+            Err(error) => log::warn!(%error, "segment compaction failed"),
+            Ok(()) => {}
+        }
+        let context = &self.shared.context;
+        let (logs, now) = (context.segments.logs(), context.clock().monotonic());
+        let live = logs.iter().map(|log| log.figures().live_bytes).sum();
+        self.live = self.live.filter(|(bytes, _)| *bytes == live).or(Some((live, now)));
+        let is_quiet = self.live.is_some_and(|(_, since)| now.since(since) >= QUIET_PERIOD);
+        self.shared.is_quiet.store(is_quiet, Ordering::Relaxed);
+        for disk in logs.iter().map(SegmentLog::disk) {
+            self.runs.entry(disk).or_insert_with(|| self.shared.start(disk));
+        }
+        Some(NextStep::after(IDLE_INTERVAL).with_error_of(&outcome))
+    }
+}
+
+impl DiskCompactor {
+    fn start(self: &Arc<Self>, disk: DiskId) -> Run {
+        let (compactor, (sender, result)) = (Arc::clone(self), oneshot::channel());
+        let task = async move { drop(sender.send(compactor.compact_until_idle(disk).await)) };
+        let tasks = &self.context.coordinator.context().tasks;
+        Run { result, _task: tasks.spawn("compaction", task.boxed()) }
     }
 
-    /// Runs one compaction step on all disks at the same time.
-    async fn compact_next(&mut self) -> Option<NextStep> {
-        let live = self.context.segments.logs().iter().map(|log| log.figures().live_bytes).sum();
-        self.live = self.live.filter(|(bytes, _)| *bytes == live).or(Some((live, self.now())));
-        let (mut pause, mut outcome, logs) = (None, Ok(()), self.context.segments.logs());
-        let steps: Vec<_> = logs.iter().map(|log| self.compact_once(log)).collect();
-        let results = join_all(steps).await;
-        for (log, result) in logs.iter().zip(results) {
-            match result {
-                Ok(delay) => pause = pause.max(delay),
+    async fn compact_until_idle(&self, disk: DiskId) -> Result<(), StoreError> {
+        let segments = &self.context.segments;
+        // The log is looked up for each step, because the disk may have gone out of use.
+        loop {
+            let log = segments.logs().into_iter().find(|log| log.disk() == disk);
+            let Some(log) = log else { return Ok(()) };
+            match self.compact_once(&log).await {
+                Ok(Some(pause)) => self.context.clock().sleep(pause).await,
                 // One stopped disk does not end compaction on the other disks.
-                Err(_) if self.context.segments.are_several() && log.stopped().is_some() => {}
-                Err(error @ (StoreError::Stopped { .. } | StoreError::Stopping)) => {
-                    log::error!(%error, "compaction stopped");
-                    return None;
-                }
-                Err(error) => {
-                    log::warn!(%error, "segment compaction failed");
-                    outcome = Err(error);
-                }
+                Err(_) if segments.are_several() && log.stopped().is_some() => return Ok(()),
+                ended => return ended.map(|_| ()),
             }
         }
-        Some(NextStep::after(pause.unwrap_or(IDLE_INTERVAL)).with_error_of(&outcome))
     }
 
     /// Runs one compaction step and returns the pause before the next step, unless the disk is idle.
@@ -97,7 +142,7 @@ impl Compactor {
         let mut limits = CompactionLimits::default();
         let used = used_percent(log.space().await?);
         if used >= LOW_SPACE_PERCENT
-            || self.live.is_some_and(|(_, since)| self.now().since(since) >= QUIET_PERIOD)
+            || self.is_quiet.load(Ordering::Relaxed)
             || (used >= URGENT_PERCENT && self.context.segments.is_reclaim_urgent())
         {
             limits.dead_percent_min = SETTLED_DEAD_PERCENT;

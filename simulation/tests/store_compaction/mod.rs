@@ -948,8 +948,13 @@ async fn undecodable_row_prevents_segment_removal() {
 
     assert!(matches!(rejected, Err(StoreError::Damaged { .. })), "{rejected:?}");
     assert_eq!(bytes_on(&disk), before);
+    forget_some(&log, &meta, &[6, 7, 8], &mut Expectations::new()).await;
+    assert_eq!(compact_all(&log).await.unwrap().segments, [2], "other segments must not wait");
     forget(&log, &meta, 3).await.unwrap();
-    assert!(compact_all(&log).await.unwrap().freed_bytes > 0);
+    for _ in 0..10 {
+        compact_all(&log).await.unwrap();
+    }
+    assert!(!disk.list().unwrap().contains(&"0000000001.seg".to_owned()));
 }
 
 #[tokio::test]

@@ -186,7 +186,9 @@ impl SegmentLog {
         else {
             return Ok(CompactionReport { step: CompactionStep::Copied, ..<_>::default() });
         };
-        let mut report = Box::pin(self.free_space(&mut state, &segments, limits, schedule)).await?;
+        let freed = Box::pin(self.free_space(&mut state, &segments, limits, schedule)).await;
+        // Zeroing needs no free space, so it proceeds even if compaction has failed.
+        let mut report = freed.clone().unwrap_or_default();
         let is_idle = report.step == CompactionStep::Idle;
         // A segment that awaits compaction is zeroed only if compaction cannot proceed.
         let overdue = segments
@@ -207,7 +209,7 @@ impl SegmentLog {
         if is_idle && has_progressed {
             report.step = CompactionStep::Copied;
         }
-        Ok(report)
+        freed.map(|_| report)
     }
 
     async fn free_space(
@@ -220,7 +222,8 @@ impl SegmentLog {
         state.drop_removed_segments(segments);
         let dead = state.dead(segments);
         if !dead.is_empty() {
-            let report = self.inner.remove(&self.inner.begin_round(dead.clone()).await?).await?;
+            let report =
+                self.inner.remove(&self.inner.begin_round(state, dead.clone()).await?).await?;
             if report.step == CompactionStep::Removed {
                 return Ok(report);
             }
@@ -240,12 +243,15 @@ impl SegmentLog {
                     return Ok(CompactionReport::default());
                 }
                 let previously_corrupt = state.previously_corrupt(&victims);
-                CompactionRound { previously_corrupt, ..self.inner.begin_round(victims).await? }
+                CompactionRound {
+                    previously_corrupt,
+                    ..self.inner.begin_round(state, victims).await?
+                }
             }
         };
         let result = self.compact_segments(state, round, limits).await;
-        if matches!(result, Err(StoreError::Full { .. })) {
-            // A new round with fewer victims may fit.
+        if matches!(result, Err(StoreError::Full { .. } | StoreError::Damaged { .. })) {
+            // A new round with fewer or other victims may succeed.
             state.round = None;
         }
         result
@@ -395,19 +401,29 @@ impl Inner {
         Ok(Some(self.usage.closed_segments()))
     }
 
+    /// Surveys `victims`. If one of their index rows is corrupt, they are deferred, so that they do
+    /// not block the other segments until the scrubber has had the row repaired.
     async fn begin_round(
         self: &Arc<Self>,
+        state: &mut CompactionState,
         victims: BTreeSet<SegmentNumber>,
     ) -> Result<CompactionRound, StoreError> {
-        let inner = Arc::clone(self);
-        self.blocking(move || {
+        let (inner, numbers) = (Arc::clone(self), victims.clone());
+        let begin = move || {
             let surveys = Arc::new(inner.survey(victims.iter().copied(), ScanDepth::Headers)?);
             let mut seen = BTreeSet::new();
             let all = surveys.values().flat_map(|survey| &survey.extents).copied();
             let extents = Arc::new(all.filter(|key| seen.insert(*key)).collect());
             Ok(CompactionRound { victims, surveys, extents, ..CompactionRound::default() })
-        })
-        .await
+        };
+        let round = self.blocking(begin).await;
+        if matches!(round, Err(StoreError::Damaged { .. })) {
+            for number in numbers {
+                let live = self.usage.segment(number).unwrap_or_default().live;
+                state.defer(number, live, DeferReason::Corrupt);
+            }
+        }
+        round
     }
 
     /// Returns the next extents with live chunks in the victims, and the new number of processed
