@@ -121,8 +121,10 @@ impl BlobContext {
         let layout = self.coordinator.layout().ok();
         let reassignment = layout.as_deref().and_then(|layout| layout.shift(plan.partition));
         let former = reassignment.iter().flat_map(|reassignment| &reassignment.leaving).copied();
-        let former: Vec<NodeId> =
-            former.filter(|node| !plan.keepers.all().contains(node)).collect();
+        // The layout does not record the former partitions of a member that is written off.
+        let written_off = layout.iter().flat_map(|layout| &layout.absences().written_off).copied();
+        let former: BTreeSet<NodeId> =
+            former.chain(written_off).filter(|node| !plan.keepers.all().contains(node)).collect();
         list.extend(former);
         self.live_nodes(&list)
     }

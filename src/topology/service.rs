@@ -183,9 +183,15 @@ impl Topology {
         }
     }
 
-    /// Returns whether every member can decode shared ranges and the state of absent members.
+    /// Returns whether every member can decode shared ranges and the state of absent members. A member
+    /// that was out before this node first saw it has no known revision, and is no obstacle: at worst,
+    /// it must be upgraded before it can read the layout and return.
     pub(super) fn is_upgraded(&self) -> bool {
-        matches!(self.coordinator.member_below(facts::LARGE_NODE_REVISION), Ok(None))
+        let Ok(layout) = self.coordinator.layout() else { return false };
+        layout.members().iter().all(|member| match self.coordinator.peers().revision(member.node) {
+            0 => layout.course().is_out(member.node),
+            revision => revision >= facts::LARGE_NODE_REVISION,
+        })
     }
 
     /// Synchronizes the registry with a majority of the metadata voters. Returns whether this node

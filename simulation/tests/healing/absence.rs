@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use futures_util::TryStreamExt;
 use quorate_catalog::{CatalogError, DeletionRequest, ListObjects, NewObject, WriteCondition};
-use quorate_cluster::tables::Level;
+use quorate_cluster::tables::{Level, OperatorCommand};
 use quorate_registry::{CreateBucket, OwnerId};
 use quorate_simulation::body::ReadyBody;
 use quorate_store::Family;
@@ -229,5 +230,44 @@ fn write_that_only_the_written_off_member_acknowledged_survives() {
                 Err(CatalogError::NoSuchKey)
             ));
         }
+    });
+}
+
+#[test]
+fn fragments_of_a_written_off_member_are_read_after_it_returns() {
+    with_cluster(4, Some("2+1"), async |harness| {
+        let large = (0..64).step_by(8);
+        for number in large.clone() {
+            harness.put(number..number + 1).await;
+        }
+        // The member misses the second command, so it will not hand off its fragments.
+        harness.node(1).repair.inventory(OperatorCommand::Pause).await.unwrap();
+        harness.cluster.crash(id(4));
+        harness.node(1).repair.inventory(OperatorCommand::Resume).await.unwrap();
+        harness.lose(4).await;
+        harness.write_off(4).await;
+        harness.until("no partition waits", || !harness.is_former_replica(4)).await;
+        harness.start(4).await;
+        harness.sleep(10).await;
+        let mut readers = Vec::new();
+        for number in large {
+            readers.push(
+                harness
+                    .node(1)
+                    .catalog
+                    .get_object(&harness.bucket(), &key(number), None)
+                    .await
+                    .unwrap(),
+            );
+        }
+
+        [2, 3].into_iter().for_each(|it| harness.cluster.crash(id(it)));
+        harness.sleep(10).await;
+
+        let mut readable = 0;
+        for reader in readers {
+            readable += usize::from(reader.read(0..u64::MAX).try_collect::<Vec<_>>().await.is_ok());
+        }
+        assert!(readable > 0, "no object is decoded from nodes 1 and 4");
     });
 }

@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 use crate::plan::{Plan, has_startup_facts};
 use crate::proposal::TopologyError;
 use crate::service::Topology;
-use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics, probe};
 use quorate_base::ring::{Layout, LayoutVersion, OutMember};
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::{PeerState, facts};
@@ -48,6 +48,8 @@ pub(super) struct HealerState {
     pub(super) settings: HealingSettings,
     /// The time for which a member must be out before it is written off. Zero means never.
     pub(super) rebuild_after: Duration,
+    /// The time at which the replicas were last queried for a write-off.
+    pub(super) checked_at: Option<Monotonic>,
     pub(super) timers: Timers,
     /// The holds of the last decision.
     pub(super) holds: BTreeMap<NodeId, Hold>,
@@ -55,8 +57,8 @@ pub(super) struct HealerState {
 
 impl Default for HealerState {
     fn default() -> Self {
-        let (rebuild_after, timers, holds) = <_>::default();
-        Self { settings: HealingSettings::DISABLED, rebuild_after, timers, holds }
+        let (rebuild_after, checked_at, timers, holds) = <_>::default();
+        Self { settings: HealingSettings::DISABLED, rebuild_after, checked_at, timers, holds }
     }
 }
 

@@ -10,14 +10,16 @@
 //!    acknowledged. A sloppy write may exist only on the member, so the member never confirms a
 //!    fence, and such a write stays above the purge watermark of its table.
 //! 2. No deleted data returns (I4). The handoff omits the rows below a replica's purge watermark.
-//! 3. A sole holder stays a former replica of the partitions whose only copy it has.
+//! 3. The member stays a former replica of a partition while it is a sole holder, or while the
+//!    replicas lack object data. Its removal therefore still shows what would be lost (I12).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_base::env::{log, probe};
-use quorate_base::ring::{Layout, OutMember};
-use quorate_base::types::NodeId;
+use quorate_base::ring::{Layout, OutMember, Partition};
+use quorate_base::types::{NodeId, counted};
+use quorate_cluster::tables::OperatorCommand;
 
 use super::hold::rounded_up;
 use super::worker::CHANGES;
@@ -27,6 +29,9 @@ use crate::service::Topology;
 
 /// The default time for which a member must be out before it is written off.
 pub const DEFAULT_REBUILD_AFTER: Duration = Duration::from_secs(24 * 3_600);
+
+/// The interval between checks of the partitions whose replicas lacked object data.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Topology {
     /// Sets the time after which a member that is out is written off. Zero means never.
@@ -74,14 +79,26 @@ impl Topology {
         if overdue.is_empty() {
             return Ok(());
         }
-        let (mut next, mut absences) = (layout.successor(), layout.absences().clone());
+        let mut absences = layout.absences().clone();
         let added = &overdue - &absences.written_off;
-        for (partition, state) in
-            next.course.shifts.iter_mut().filter(|(_, it)| it.before.is_empty())
-        {
-            state.leaving.retain(|node| {
-                !overdue.contains(node) || absences.is_sole_holder(*partition, *node)
-            });
+        let can_leave = |partition: Partition, node: &NodeId| {
+            overdue.contains(node) && !absences.is_sole_holder(partition, *node)
+        };
+        let mut states = layout.course().shifts.iter();
+        let is_awaited =
+            states.any(|(it, state)| state.leaving.iter().any(|node| can_leave(*it, node)));
+        let now = self.coordinator.context().clock.monotonic();
+        let is_due =
+            self.healer.state.lock().checked_at.is_none_or(|at| now.since(at) >= RECHECK_INTERVAL);
+        if added.is_empty() && !(is_awaited && is_due) {
+            return Ok(());
+        }
+        self.healer.state.lock().checked_at = Some(now);
+        let (complete, mut next) = (self.complete_partitions(layout).await?, layout.successor());
+        for (partition, state) in &mut next.course.shifts {
+            if state.before.is_empty() && complete.contains(partition) {
+                state.leaving.retain(|node| !can_leave(*partition, node));
+            }
         }
         if added.is_empty() && next.course.shifts == layout.course().shifts {
             return Ok(());
@@ -94,6 +111,26 @@ impl Topology {
             log::warn!(name = self.name(node), "wrote off a member because it stayed out");
         }
         Ok(())
+    }
+
+    /// Returns the partitions whose replicas all report that they lack no object data.
+    async fn complete_partitions(
+        &self,
+        layout: &Layout,
+    ) -> Result<BTreeSet<Partition>, TopologyError> {
+        let mut inventory = self.repair.inventory(OperatorCommand::Tell).await?;
+        let rebuilding = self.rebuilding_nodes();
+        let has_reported =
+            |node: &NodeId| inventory.nodes.contains_key(node) && !rebuilding.contains(node);
+        inventory.partitions.retain(|it| {
+            it.rows_missing == 0
+                && layout
+                    .preference_list(it.partition)
+                    .owners(it.wanted.into())
+                    .iter()
+                    .all(has_reported)
+        });
+        Ok(inventory.partitions.iter().map(|it| it.partition).collect())
     }
 
     /// Records that this node, which was written off, holds no more rows.
@@ -119,17 +156,19 @@ impl Topology {
                 .filter(|it| it.level.is_sloppy())
                 .map(|it| it.name.as_str())
                 .collect();
-            let waiting = match sloppy.is_empty() {
+            let sloppy = match sloppy.is_empty() {
                 true => String::new(),
-                false => format!(
-                    "; purges in the partitions of {} still wait, because it may hold the only \
-                     copy of a sloppy write",
-                    bucket_list(&sloppy)
-                ),
+                false => format!(", of extents and of the partitions of {}", bucket_list(&sloppy)),
+            };
+            let needed = layout.course().shifts.values().filter(|it| it.leaving.contains(&node));
+            let needed = match needed.count() as u64 {
+                0 => String::new(),
+                count => format!("; {} may still need its data", counted(count, "partition")),
             };
             format!(
                 "it is written off, so space is freed without it, and it will be rebuilt if it \
-                 returns{waiting}"
+                 returns; the tombstones of keys with siblings{sloppy} stay until it returns or is \
+                 removed{needed}"
             )
         } else {
             let until = match self.until_write_off(layout, node, out) {
