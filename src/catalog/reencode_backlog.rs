@@ -3,6 +3,7 @@
 //! from the job index.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -67,6 +68,8 @@ pub(super) struct ReencodeBacklog {
     pub(super) shards: Mutex<BTreeMap<ShardSegment, ShardStatus>>,
     /// The amount re-encoded since the node started.
     pub(super) done: Mutex<StorageAmount>,
+    /// Whether the job index is known to list no manifest as unreadable.
+    pub(super) has_no_unreadable: AtomicBool,
 }
 
 impl ReencodeBacklog {

@@ -29,7 +29,7 @@ use quorate_cluster::tables::{Coordinator, ReplicaSet, ReplicationError, TableId
 use quorate_registry::settings::{OpenUploads, StorageAmount, Usage};
 
 use super::error::CatalogError;
-use super::jobs::RowKind;
+use super::jobs::{RowForm, RowKind};
 use super::row_keys::parse_upload_or_part_key;
 use super::rows::{UploadKind, UploadRow, UploadState};
 use super::service::Catalog;
@@ -47,6 +47,9 @@ const CACHE_LIFETIME: Duration = Duration::from_secs(3600);
 /// How long a request waits for counts before it returns the previous ones. It is shorter than the
 /// timeout of the request.
 const COUNT_WAIT_MAX: Duration = Duration::from_secs(8);
+/// The number of ranges that may each use the share of the time that [`COUNT_TIME_DIVISOR`] allows.
+/// A node with more ranges counts each of them less often.
+const RANGES_AT_FULL_RATE: usize = 4;
 
 /// The keys of an index shard that are counted together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -166,6 +169,8 @@ struct CountSlot {
     /// The lock that a task holds while it counts the segment.
     counting: tokio::sync::Mutex<()>,
     last: Mutex<Option<CachedCount>>,
+    /// The last count of the open uploads, and the totals of the upload rows at that time.
+    uploads: Mutex<Option<(StorageAmount, OpenUploads)>>,
 }
 
 /// The cached counts by segment.
@@ -239,9 +244,7 @@ impl UsageCache {
         let (sender, receiver) = oneshot::channel();
         let (task_slots, task_catalog) = (slots.clone(), catalog.clone());
         let count = async move {
-            // An `age_max` of zero means that a write is about to be rejected.
-            let divisor =
-                if age_max.is_zero() { COUNT_TIME_DIVISOR_AT_QUOTA } else { COUNT_TIME_DIVISOR };
+            let divisor = time_divisor(task_slots.iter().map(|(_, keys)| keys), age_max);
             for (slot, keys) in task_slots {
                 if let Err(error) = slot.refresh(&task_catalog, &keys, (age_max, divisor)).await {
                     log::warn!(%error, "failed to count the objects of an index shard");
@@ -265,6 +268,16 @@ impl UsageCache {
     }
 }
 
+/// Returns the factor by which the reuse of each count must exceed the count's duration.
+fn time_divisor<'a>(segments: impl Iterator<Item = &'a CountedKeys>, age_max: Duration) -> u32 {
+    // An `age_max` of zero means that a write is about to be rejected, which justifies more
+    // frequent counts.
+    let divisor = if age_max.is_zero() { COUNT_TIME_DIVISOR_AT_QUOTA } else { COUNT_TIME_DIVISOR };
+    let ranges = segments.filter(|keys| !keys.is_whole_shard()).count();
+    let sharing = ranges.div_ceil(RANGES_AT_FULL_RATE).max(1);
+    divisor.saturating_mul(u32::try_from(sharing).unwrap_or(u32::MAX))
+}
+
 impl CountSlot {
     /// Counts the segment, unless the last count is recent enough.
     async fn refresh(
@@ -285,7 +298,7 @@ impl CountSlot {
             return Ok(());
         }
         let segment = keys.segment(&*coordinator.layout()?);
-        let usage = count_segment(catalog, &segment).await?;
+        let usage = count_segment(catalog, &segment, self).await?;
         if keys.are_local(coordinator) {
             let duration = clock.monotonic().since(started_at);
             *self.last.lock() = Some(CachedCount { usage, started_at, duration });
@@ -298,9 +311,14 @@ impl CountSlot {
 async fn count_segment(
     catalog: &Catalog,
     segment: &ShardSegment,
+    slot: &CountSlot,
 ) -> Result<ShardUsage, CatalogError> {
     let (mut totals, mut usage) = (catalog.totals_of(segment).await?, ShardUsage::default());
-    if totals.of(|form| form.kind == RowKind::OpenUpload).objects > 0 {
+    let is_upload = |form: RowForm| matches!(form.kind, RowKind::OpenUpload | RowKind::Part);
+    let (upload_rows, last) = (totals.of(is_upload), *slot.uploads.lock());
+    if let Some((_, uploads)) = last.filter(|(rows, _)| *rows == upload_rows) {
+        usage.open_uploads = uploads;
+    } else if totals.of(|form| form.kind == RowKind::OpenUpload).objects > 0 {
         let uploads = catalog.coordinator.replica().fold_segment(
             TableId::Uploads,
             segment,
@@ -309,6 +327,8 @@ async fn count_segment(
         usage.open_uploads = uploads.await.map_err(ReplicationError::from)?.total;
         // An upload that completes meanwhile must be counted twice instead of being missed.
         totals = catalog.totals_of(segment).await?;
+        *slot.uploads.lock() =
+            (totals.of(is_upload) == upload_rows).then_some((upload_rows, usage.open_uploads));
     }
     usage.values = totals.of(|form| form.kind == RowKind::Value);
     usage.amount = usage.values + totals.of(|form| form.kind.is_version());

@@ -211,6 +211,10 @@ fn rows_that_an_earlier_release_wrote_are_counted_packed_and_expired() {
         assert_eq!(usage(harness, &bucket).await, expected);
         assert_eq!(harness.node(0).catalog.packing_status(&bucket).await.packed, expected);
         assert!(harness.node(0).catalog.head_object(&bucket, &key(900_000), None).await.is_err());
+        for node in &nodes {
+            let rows = cluster.rows(*node).into_keys();
+            assert_eq!(rows.filter(|(_, key)| key.starts_with(b"jobs/body/")).count(), 16);
+        }
     });
 }
 

@@ -38,6 +38,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::error::CatalogError;
 use crate::locks::Bypass;
+use crate::row_keys::object_row;
 use crate::uploads::ListUploads;
 use crate::versions::{ListVersions, ListedVersion, VersionEntry, VersionsPage};
 use crate::write_context::WriteContext;
@@ -180,8 +181,8 @@ impl Listing {
 /// The failures of one pass. Each may have taken a timeout, so the pass avoids repeating them.
 #[derive(Default)]
 pub(super) struct Obstacles {
-    /// The buckets whose expirations wait for another site.
-    postponed: BTreeSet<BucketId>,
+    /// The partitions of each bucket whose expirations wait for another site.
+    postponed: BTreeSet<(BucketId, Partition)>,
     /// The number of consecutive failed listings in each partition.
     failures: BTreeMap<Partition, usize>,
 }
@@ -274,21 +275,25 @@ impl GarbageCollector {
         Obstacles { postponed, .. }: &mut Obstacles,
     ) {
         let is_due = |version: &_| is_due_to_expire(bucket, version, (now, day));
-        let (due, retained): (Vec<_>, Vec<_>) = ranked.into_iter().partition(is_due);
-        if let Some((probe, _)) = due.first().filter(|_| !postponed.contains(&bucket.id)) {
+        let (mut due, retained): (Vec<_>, Vec<_>) = ranked.into_iter().partition(is_due);
+        let Ok(layout) = self.catalog.coordinator.layout() else { return };
+        let place =
+            |it: &ListedVersion| (bucket.id, object_row(bucket, &it.head.key).partition(&layout));
+        let count = due.len();
+        loop {
+            due.retain(|(version, _)| !postponed.contains(&place(version)));
+            let Some((probe, _)) = due.first() else { break };
             match Box::pin(self.unconfirmed_site(bucket, probe)).await {
-                Ok(None) => {}
+                Ok(None) => break,
                 Ok(Some(site)) => {
                     log::warn!(bucket = %bucket.name, site, "postponed expirations because a site is not in sync");
-                    postponed.insert(bucket.id);
                 }
-                Err(error) => return log_failures(bucket, &[error]),
+                Err(error) => log_failures(bucket, &[error]),
             }
+            postponed.insert(place(probe));
         }
-        match postponed.contains(&bucket.id) {
-            true => LIFECYCLE_ACTIONS.with_label_values(&["postponed"]).inc_by(due.len() as u64),
-            false => self.expire_all(bucket, &due).await,
-        }
+        LIFECYCLE_ACTIONS.with_label_values(&["postponed"]).inc_by((count - due.len()) as u64);
+        self.expire_all(bucket, &due).await;
         self.transition_all(bucket, &retained, (now, day)).await;
     }
 

@@ -114,11 +114,14 @@ impl GarbageCollector {
         buckets: &mut Option<BTreeSet<BucketId>>,
     ) -> Result<(), CatalogError> {
         let (catalog, mut watermarks) = (&self.catalog, Watermarks::new());
+        // The indexer adds checked extents until the index is complete.
+        let is_complete = catalog.jobs.is_complete();
         if buckets.is_none() {
             let groups = catalog.index_groups(CHECKED_EXTENTS, size_of::<BucketId>()).await?;
             *buckets = Some(groups.iter().filter_map(|(bucket, _)| bucket_of(bucket)).collect());
         }
-        let buckets = buckets.get_or_insert_default();
+        let mut partial = buckets.take_if(|_| !is_complete);
+        let buckets = if is_complete { buckets } else { &mut partial }.get_or_insert_default();
         let deleted: Vec<BucketId> =
             buckets.iter().copied().filter(|it| catalog.registry.is_deleted(*it)).collect();
         for bucket in deleted {
@@ -167,7 +170,7 @@ impl GarbageCollector {
         range: KeyRange,
         watermarks: &mut Watermarks,
     ) -> Result<usize, CatalogError> {
-        let (mut cursor, mut count) = (IndexCursor::new(range, Pace::FULL), 0);
+        let (mut cursor, mut count) = (IndexCursor::new(range, Pace::HALF), 0);
         while let Some(page) = cursor.next_page(&self.catalog).await? {
             count += page.len();
             let (mut suspects, mut unchecked) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());

@@ -7,7 +7,7 @@ use crate::rows::{
     BodyLocation, ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionRow,
 };
 use quorate_base::causality::HybridTime;
-use quorate_base::codec::{FormatError, decode_format};
+use quorate_base::codec::{FormatError, decode_format, murmur128};
 use quorate_base::types::ByteCount;
 use quorate_blob::{ExtentRow, ExtentState};
 use quorate_cluster::tables::{Record, RowKey, TableId};
@@ -47,6 +47,22 @@ pub(super) fn bodies_prefix(form: RowForm, shard: &[u8], table: TableId) -> Vec<
 
 fn body_key(form: RowForm, row: &RowKey) -> Bytes {
     [BODIES, &form.to_bytes(), &row.routing, &[row.table.number()], &row.sort].concat().into()
+}
+
+/// Returns the row that a key under [`BODIES`] or [`CHECKED_EXTENTS`] names.
+pub(crate) fn row_of_entry(key: &[u8]) -> Option<RowKey> {
+    if let Some(rest) = key.strip_prefix(CHECKED_EXTENTS) {
+        return RowKey::parse(TableId::Extents, &Bytes::copy_from_slice(rest.get(16..)?));
+    }
+    let rest = key.strip_prefix(BODIES)?.get(RowForm::BYTES..)?;
+    let (shard, rest) = rest.split_at_checked(SHARD_BYTES)?;
+    let (table, sort) = rest.split_first()?;
+    RowKey::parse(TableId::from_number(*table)?, &[shard, sort].concat().into())
+}
+
+/// Returns the key prefix of the mixed manifests.
+pub(crate) fn mixed_manifests() -> Vec<u8> {
+    [BODIES, &RowForm::bare(RowKind::MixedManifest).to_bytes()].concat()
 }
 
 /// An entry that belongs to a record.
@@ -101,7 +117,7 @@ impl Derived {
                     self.add_object(row, stored.object.as_ref(), stored.written, small_max);
                 }
             }
-            TableId::Uploads => self.add_upload(row, &decode_format::<UploadRow>(record)?.kind),
+            TableId::Uploads => self.add_upload(row, &decode_format(record)?),
             TableId::Kv | TableId::Registers => {
                 let size = crate::values::stored_size(row.table, record)?;
                 self.total = size.map(|size| (RowForm::bare(RowKind::Value), size));
@@ -141,25 +157,29 @@ impl Derived {
         }
     }
 
-    fn add_upload(&mut self, row: &RowKey, kind: &UploadKind) {
-        match kind {
+    fn add_upload(&mut self, row: &RowKey, upload: &UploadRow) {
+        // A hash takes the place of the size, so that the totals also reveal a replaced row.
+        let hash = u64::from(murmur128(&upload.version.stamp.time.0.to_be_bytes()) as u32);
+        match &upload.kind {
             UploadKind::Upload {
                 state: UploadState::Open | UploadState::Completing { .. },
                 ..
             } => {
                 self.has_lifecycle = true;
-                self.total = Some((RowForm::bare(RowKind::OpenUpload), 0));
+
+                self.total = Some((RowForm::bare(RowKind::OpenUpload), hash));
             }
-            UploadKind::Part {
-                body: BodyLocation::Extents(list) | BodyLocation::Manifest(list),
-                ..
-            } => {
+            UploadKind::Part { body, .. } => {
+                self.total = Some((RowForm::bare(RowKind::Part), hash));
+                let (BodyLocation::Extents(list) | BodyLocation::Manifest(list)) = body else {
+                    return;
+                };
                 let forms = RowForm::of_extents(RowKind::Part, StorageClass::Standard, list);
                 for form in forms.into_iter().filter(|form| form.extent.code.is_some()) {
                     self.add_body(row, form, HybridTime::default());
                 }
             }
-            UploadKind::Upload { .. } | UploadKind::Part { .. } | UploadKind::Tombstone => {}
+            UploadKind::Upload { .. } | UploadKind::Tombstone => {}
         }
     }
 

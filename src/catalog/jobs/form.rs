@@ -50,7 +50,7 @@ pub(crate) enum RowKind {
     Packed,
     /// A manifest whose extents may differ from the manifest's own form.
     MixedManifest,
-    /// An erasure-coded part. Its storage class is stored only in the upload's record.
+    /// A part of an upload. Its storage class is stored only in the upload's record.
     Part,
     OpenUpload,
     /// An entry of the key-value API.

@@ -1,7 +1,7 @@
 //! The indexer, a background worker that builds the job index for existing rows and later verifies
 //! it. It also counts new ranges, so that every replica has their totals before they are needed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -13,15 +13,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
 use crate::service::Catalog;
-use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::causality::HybridTime;
+use quorate_base::codec::{Format, decode_format, decode_message, encode_message};
 use quorate_base::env::{NextStep, Step, Worker, log, metrics};
 use quorate_base::ring::{Layout, LayoutVersion, ShardSegment};
 use quorate_base::types::{BucketId, ByteCount};
+use quorate_blob::ExtentRow;
 use quorate_cluster::tables::{LocalRow, NodeContext, ReplicaSet, ReplicationError, TableId};
 use quorate_registry::shards;
 use quorate_store::{Batch, Family, KeyRange, MetaStore, StoreError, Visit};
 
 use super::cursor::{ROWS_READ, RowCursor};
+use super::entries::{BODIES, CHECKED_EXTENTS, row_of_entry};
 use super::index::JobIndex;
 use super::pace::Pace;
 
@@ -51,8 +54,14 @@ const CONCURRENT_ROWS: usize = 128;
 /// The position of a pass that builds or verifies the index.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Position {
+    /// The removal of the entries that have lost their rows while the index was not maintained.
+    Stale {
+        from: Bytes,
+    },
     Entries(RowCursor),
-    Totals { after: Option<BucketId> },
+    Totals {
+        after: Option<BucketId>,
+    },
 }
 
 /// The stored state of the index.
@@ -78,7 +87,7 @@ impl IndexState {
             small_max: small_max.0,
             is_complete: false,
             pass_started: context.clock.wall().0,
-            position: Some(Position::Entries(RowCursor::default())),
+            position: Some(Position::Stale { from: Bytes::from_static(BODIES) }),
         }
     }
 
@@ -115,7 +124,20 @@ impl JobIndex {
     }
 }
 
+/// The watermark up to which earlier releases have searched each partition for orphans.
+#[derive(Serialize, Deserialize)]
+struct OrphanProgress {
+    #[serde(rename = "p")]
+    partitions: Vec<(u32, HybridTime)>,
+}
+
+impl Format for OrphanProgress {
+    const NAME: &'static str = "orphan scan progress";
+    const NUMBER: u16 = 1;
+}
+
 struct Indexer {
+    orphans_seen: BTreeMap<u32, HybridTime>,
     catalog: Catalog,
     /// Whether the state has been stored in this run.
     is_stored: bool,
@@ -137,7 +159,16 @@ impl Catalog {
             }
             .boxed()
         };
-        let indexer = Indexer { catalog: self.clone(), is_stored: false, counted: <_>::default() };
+        let progress = self.coordinator.replica().rows().get(Family::Local, b"orphans_seen");
+        let progress =
+            progress.ok().flatten().and_then(|it| decode_format::<OrphanProgress>(&it).ok());
+        let orphans_seen = progress.into_iter().flat_map(|it| it.partitions).collect();
+        let indexer = Indexer {
+            orphans_seen,
+            catalog: self.clone(),
+            is_stored: false,
+            counted: <_>::default(),
+        };
         Worker::new("job index", NextStep::now(), indexer, step).counting("rows", || INDEXED.get())
     }
 }
@@ -158,9 +189,11 @@ impl Indexer {
                 return Ok(IDLE_PAUSE);
             }
             None => {
+                self.catalog.drop_deleted_totals().await?;
                 state.pass_started = now;
                 Some(Position::Entries(RowCursor::default()))
             }
+            Some(Position::Stale { from }) => Some(self.remove_stale(&from, pace).await?),
             Some(Position::Entries(cursor)) => Some(self.index_page(&cursor, pace).await?),
             Some(_) if self.catalog.registry.unready().is_some() => return Ok(IDLE_PAUSE),
             Some(Position::Totals { after }) => self.count_buckets(&layout, after, pace).await?,
@@ -199,6 +232,31 @@ impl Indexer {
         Ok(())
     }
 
+    async fn remove_stale(&self, from: &[u8], pace: Pace) -> Result<Position, CatalogError> {
+        let (catalog, started) = (&self.catalog, self.catalog.monotonic());
+        let range = KeyRange { start: from.to_vec(), ..KeyRange::prefix(CHECKED_EXTENTS) };
+        let page = catalog.index_entries(range, CONCURRENT_ROWS).await?;
+        let rows: Vec<_> =
+            page.iter().filter_map(|(key, _)| Some((row_of_entry(key)?, key))).collect();
+        let checks: Vec<_> =
+            rows.iter().map(|(row, key)| catalog.indexed_record(row, key)).collect();
+        join_all(checks).await.into_iter().try_for_each(|checked| checked.map(drop))?;
+        catalog.rest(pace, started).await;
+        Ok(match page.get(CONCURRENT_ROWS - 1) {
+            Some((last, _)) => Position::Stale { from: [&last[..], &[0]].concat().into() },
+            None => Position::Entries(RowCursor::default()),
+        })
+    }
+
+    /// Returns whether the orphan scan of an earlier release has checked the extent with this record.
+    fn was_checked(&self, record: &[u8]) -> Option<bool> {
+        let (extent, layout) =
+            (decode_format::<ExtentRow>(record).ok()?, self.catalog.coordinator.layout().ok()?);
+        let object = extent.object?;
+        let partition = layout.partition_of_key(&object.routing, &object.sort);
+        Some(extent.begun <= *self.orphans_seen.get(&partition.as_u32())?)
+    }
+
     async fn index_page(&self, cursor: &RowCursor, pace: Pace) -> Result<Position, CatalogError> {
         let started = self.catalog.monotonic();
         let (rows, next) = self.catalog.local_rows_at(&TABLES, &[], cursor).await?;
@@ -226,11 +284,15 @@ impl Indexer {
         if is_indexed {
             return Ok(());
         }
+        let is_checked = row.table == TableId::Extents && self.was_checked(record) == Some(true);
         self.catalog
             .edit_entries(row, |entries, batch| {
-                entries
-                    .iter()
-                    .for_each(|it| batch.put(Family::Local, it.key.clone(), it.value.clone()));
+                for entry in entries {
+                    match entry.successor.clone().filter(|_| is_checked) {
+                        Some(checked) => batch.put(Family::Local, checked, Bytes::new()),
+                        None => batch.put(Family::Local, entry.key.clone(), entry.value.clone()),
+                    }
+                }
             })
             .await
     }
@@ -253,7 +315,7 @@ impl Indexer {
         for cell in cells {
             let started = catalog.monotonic();
             match catalog.jobs.is_complete() {
-                true => drop(catalog.count_cell(&cell).await?),
+                true => catalog.verify_cell(&cell).await?,
                 // The stamps let a restarted node skip the cells that it has counted.
                 false => drop(catalog.totals_of(&cell).await?),
             }

@@ -37,6 +37,7 @@ pub(super) use agenda::{NEVER, PageSummary, earliest};
 pub(super) use cursor::{IndexCursor, IndexEntry, RowCursor};
 pub(super) use entries::{
     CHANGED_KEYS, CHECKED_EXTENTS, SHARD_BYTES, UNCHECKED_EXTENTS, UNCHECKED_MANIFESTS, key_stem,
+    mixed_manifests, row_of_entry,
 };
 pub(super) use form::{RowForm, RowKind, is_efficient, stripe_bytes};
 pub(super) use index::{Follower, JobIndex, RULES, WatchedRules};

@@ -16,6 +16,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
+use quorate_registry::bucket_of;
+use tokio::sync::MutexGuard;
 
 use crate::error::CatalogError;
 use crate::service::Catalog;
@@ -61,8 +63,8 @@ fn cell_prefix(cell: &ShardSegment) -> Vec<u8> {
 #[derive(Default)]
 pub(super) struct Cells {
     cuts: RwLock<BTreeMap<Bytes, BTreeSet<Bytes>>>,
-    /// The lock of cuts and counts. Its value is whether the next count must wait for pending commits.
-    counting: tokio::sync::Mutex<bool>,
+    /// The locks of cuts and counts. A value is whether the next count must wait for pending commits.
+    counting: [tokio::sync::Mutex<bool>; 32],
 }
 
 impl Cells {
@@ -78,6 +80,10 @@ impl Cells {
     fn insert(&self, shard: &[u8], cut: &[u8]) {
         let (shard, cut) = (Bytes::copy_from_slice(shard), Bytes::copy_from_slice(cut));
         self.cuts.write().entry(shard).or_default().insert(cut);
+    }
+
+    async fn lock(&self, shard: &[u8]) -> MutexGuard<'_, bool> {
+        self.counting[murmur128(shard) as usize % self.counting.len()].lock().await
     }
 
     fn has_cut(&self, shard: &Bytes, cut: &Bytes) -> bool {
@@ -180,7 +186,7 @@ impl Catalog {
         for cell in self.jobs.cells.within(segment) {
             let sums = match self.valid_sums(&cell).await? {
                 Some(sums) => sums,
-                None => Box::pin(self.count_cell(&cell)).await?,
+                None => Box::pin(self.count_once(&cell)).await?,
             };
             for (form, sum) in sums {
                 let amount = StorageAmount { objects: (sum >> 64) as u64, bytes: sum as u64 };
@@ -191,7 +197,7 @@ impl Catalog {
     }
 
     async fn cut_shard(&self, shard: &Bytes, cut: &Bytes) -> Result<(), CatalogError> {
-        let (mut must_wait, mut batch) = (self.jobs.cells.counting.lock().await, Batch::new());
+        let (mut must_wait, mut batch) = (self.jobs.cells.lock(shard).await, Batch::new());
         batch.put(Family::Local, [CUTS, shard, cut].concat(), Bytes::new());
         self.commit_for_jobs(batch).await?;
         self.jobs.cells.insert(shard, cut);
@@ -222,10 +228,44 @@ impl Catalog {
         Ok(((needs_no_stamp || is_stamped) && is_plausible && is_cell).then_some(sums))
     }
 
-    /// Counts the rows of a cell, corrects its totals and returns them.
-    pub(super) async fn count_cell(&self, cell: &ShardSegment) -> Result<Sums, CatalogError> {
+    /// Counts a cell, unless another task does so first.
+    async fn count_once(&self, cell: &ShardSegment) -> Result<Sums, CatalogError> {
+        let mut must_wait = self.jobs.cells.lock(&cell.routing).await;
+        match self.valid_sums(cell).await? {
+            Some(sums) => Ok(sums),
+            None => self.count_cell(cell, &mut must_wait).await,
+        }
+    }
+
+    /// Counts a cell even if its totals appear to be valid.
+    pub(super) async fn verify_cell(&self, cell: &ShardSegment) -> Result<(), CatalogError> {
+        let mut must_wait = self.jobs.cells.lock(&cell.routing).await;
+        self.count_cell(cell, &mut must_wait).await.map(drop)
+    }
+
+    /// Removes the totals and the cuts of deleted buckets.
+    pub(super) async fn drop_deleted_totals(&self) -> Result<(), CatalogError> {
+        let is_deleted = |key: &[u8]| bucket_of(key).is_some_and(|it| self.registry.is_deleted(it));
+        let (sums, mut batch) = (self.read_sums(TOTALS.to_vec()).await?, Batch::new());
+        for key in sums.keys().filter(|key| is_deleted(key)) {
+            batch.delete(Family::Leaves, [TOTALS, key].concat());
+        }
+        let mut cuts = self.jobs.cells.cuts.read().clone();
+        cuts.retain(|shard, _| is_deleted(shard));
+        for (shard, cuts) in cuts {
+            self.jobs.cells.cuts.write().remove(&shard);
+            cuts.iter().for_each(|cut| batch.delete(Family::Local, [CUTS, &shard, cut].concat()));
+        }
+        self.commit_for_jobs(batch).await
+    }
+
+    /// Counts the rows of a cell, corrects its totals and returns them. The caller holds its lock.
+    async fn count_cell(
+        &self,
+        cell: &ShardSegment,
+        must_wait: &mut bool,
+    ) -> Result<Sums, CatalogError> {
         let rows = self.coordinator.replica().rows();
-        let mut must_wait = self.jobs.cells.counting.lock().await;
         if *must_wait {
             self.await_announced().await;
         }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::encoding_policy::Mismatch;
+use crate::jobs::RowForm;
 use crate::reencode_backlog::{MismatchCounts, ShardStatus};
 use quorate_base::env::Monotonic;
 use quorate_base::ring::LayoutVersion;
@@ -38,6 +39,8 @@ pub(super) enum PassKind {
 pub(super) struct Pass {
     pub(super) kind: PassKind,
     pub(super) cursor: Cursor,
+    /// The forms that the pass looks up in the job index, or `None` if it scans all records.
+    pub(super) forms: Option<Vec<RowForm>>,
     pub(super) started_at: Monotonic,
     /// The mismatches that a count has found so far.
     pub(super) found: MismatchCounts,
@@ -125,7 +128,15 @@ impl Schedule {
         }
         self.is_dirty &= kind != PassKind::Count;
         let (cursor, found) = (Cursor::start(), MismatchCounts::default());
-        Pass { kind, cursor, started_at: now, found, has_rewritten: false, failure: None }
+        Pass {
+            kind,
+            cursor,
+            forms: None,
+            started_at: now,
+            found,
+            has_rewritten: false,
+            failure: None,
+        }
     }
 
     /// Returns whether no plan, pass or write needs the shard at the moment.

@@ -8,13 +8,18 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use crate::encoding_policy::{EncodingPolicy, ExtentForm};
+use crate::encoding_policy::{EncodingPolicy, ExtentForm, Mismatch};
 use crate::error::CatalogError;
-use crate::jobs::{IndexEntry, RowForm, RowKind, UNCHECKED_MANIFESTS};
+use crate::jobs::{
+    IndexCursor, IndexEntry, Pace, RowForm, RowKind, UNCHECKED_MANIFESTS, mixed_manifests,
+    row_of_entry,
+};
 use crate::objects::load_manifest;
 use crate::pack::RowVersion;
+use crate::reencode_backlog::MismatchCounts;
 use crate::rows::BodyLocation;
 use crate::service::Catalog;
+use quorate_base::ring::ShardSegment;
 use quorate_cluster::tables::{RowKey, TableId};
 use quorate_registry::bucket_of;
 use quorate_registry::settings::StorageClass;
@@ -22,6 +27,8 @@ use quorate_store::{Family, KeyRange};
 
 /// The number of manifests that one step reads.
 const MANIFESTS_PER_STEP: usize = 32;
+/// The value of a manifest that is listed as mixed only because it could not be read.
+const UNREADABLE: &[u8] = &[1];
 
 /// Returns whether a body of `form` may differ from `policy`.
 pub(super) fn is_suspect(policy: &EncodingPolicy, form: RowForm) -> bool {
@@ -38,6 +45,54 @@ pub(super) fn is_suspect(policy: &EncodingPolicy, form: RowForm) -> bool {
 }
 
 impl Catalog {
+    /// Lists the unreadable manifests as unchecked again.
+    pub(super) async fn retry_manifests(&self) -> Result<(), CatalogError> {
+        if self.backlog.has_no_unreadable.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        let mut cursor = IndexCursor::new(KeyRange::prefix(mixed_manifests()), Pace::FULL);
+        while let Some(page) = cursor.next_page(self).await? {
+            let rows: Vec<RowKey> = page
+                .iter()
+                .filter(|it| it.1 == UNREADABLE)
+                .filter_map(|it| row_of_entry(&it.0))
+                .collect();
+            let writes: Vec<_> = rows.iter().map(|row| self.mark_unchecked(row)).collect();
+            join_all(writes).await.into_iter().collect::<Result<(), _>>()?;
+        }
+        self.backlog.has_no_unreadable.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    async fn mark_unchecked(&self, row: &RowKey) -> Result<(), CatalogError> {
+        self.edit_entries(row, |entries, batch| {
+            if let Some(entry) = entries.iter().find(|entry| entry.successor.is_some()) {
+                batch.put(Family::Local, entry.key.clone(), entry.value.clone());
+            }
+        })
+        .await
+    }
+
+    /// Counts the bodies that may not be rewritten now from the totals, and removes their forms from
+    /// `forms`. Such bodies can wait for a long time, and each write would otherwise reread them.
+    pub(super) async fn count_waiting(
+        &self,
+        segment: &ShardSegment,
+        (policy, min_urgency): (&EncodingPolicy, Option<Mismatch>),
+        forms: &mut Vec<RowForm>,
+    ) -> Result<MismatchCounts, CatalogError> {
+        let (totals, mut counts) = (self.totals_of(segment).await?, MismatchCounts::default());
+        forms.retain(|form| {
+            let mismatch = policy.classify(form.class, form.extent);
+            let waiting = mismatch.filter(|it| min_urgency.is_none_or(|min| *it < min));
+            let amount = totals.of(|it| it == *form);
+            let Some(mismatch) = waiting.filter(|_| amount.objects > 0) else { return true };
+            counts.add(mismatch, amount);
+            false
+        });
+        Ok(counts)
+    }
+
     /// Reads some of the unchecked manifests. Returns whether more are waiting.
     pub(super) async fn check_manifests(&self) -> Result<bool, CatalogError> {
         if !self.jobs.has_manifests.swap(false, Ordering::AcqRel) {
@@ -64,7 +119,7 @@ impl Catalog {
         let Some(row) = row else { return Ok(false) };
         let Some(record) = self.indexed_record(&row, key).await? else { return Ok(false) };
         // The count reports a manifest that cannot be read.
-        let is_uniform = self.is_uniform(&row, &record).await.unwrap_or(false);
+        let is_uniform = self.is_uniform(&row, &record).await;
         self.edit_entries(&row, |entries, batch| {
             let Some(entry) = entries.iter().find(|entry| entry.key == *key) else { return };
             let Some(mixed) = entry.successor.clone().filter(|_| entry.value == *value) else {
@@ -73,11 +128,13 @@ impl Catalog {
             };
             batch.delete(Family::Local, key.clone());
             match is_uniform {
-                true => batch.delete(Family::Local, mixed),
-                false => batch.put(Family::Local, mixed, Bytes::new()),
+                Some(true) => batch.delete(Family::Local, mixed),
+                Some(false) => batch.put(Family::Local, mixed, Bytes::new()),
+                None => batch.put(Family::Local, mixed, UNREADABLE),
             }
         })
         .await?;
+        self.backlog.has_no_unreadable.fetch_and(is_uniform.is_some(), Ordering::AcqRel);
         Ok(true)
     }
 

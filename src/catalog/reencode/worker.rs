@@ -60,6 +60,8 @@ static ZONE_UNSAFE: LazyLock<IntGauge> = LazyLock::new(|| {
 /// the time.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 const REVIEW_FACTOR: u32 = 200;
+/// The interval at which unreadable manifests are read again.
+const MANIFEST_RETRY_DELAY: Duration = Duration::from_secs(600);
 
 /// The time after which a step does not start on another body.
 const STEP_MAX: Duration = Duration::from_secs(2);
@@ -122,6 +124,7 @@ struct Reencoder {
     finished: BTreeMap<ShardSegment, Arc<EncodingPolicy>>,
     conditions: Conditions,
     review_at: Monotonic,
+    retry_manifests_at: Monotonic,
     /// The gossip facts that were published last.
     published: BTreeMap<&'static str, String>,
 }
@@ -138,6 +141,7 @@ impl Catalog {
             tasks: BTreeMap::new(),
             finished: BTreeMap::new(),
             conditions: Conditions::default(),
+            retry_manifests_at: self.monotonic(),
             review_at: self.coordinator.context().clock.monotonic(),
             published: BTreeMap::new(),
         };
@@ -207,6 +211,9 @@ impl Reencoder {
     /// Refreshes the set of shards, their policies and the conditions, and reports the totals.
     async fn review(&mut self, assignment: &Arc<Assignment>) -> Result<(), CatalogError> {
         let (catalog, layout) = (&self.catalog, &**assignment.layout());
+        if self.now() >= self.retry_manifests_at && catalog.retry_manifests().await.is_ok() {
+            self.retry_manifests_at = self.now() + MANIFEST_RETRY_DELAY;
+        }
         // The manifests remain queued after a failure, which must not stop the other work.
         let has_manifests = catalog.check_manifests().await.unwrap_or(false);
         let placements = catalog.classes.placements(layout);
@@ -401,7 +408,13 @@ impl Reencoder {
     ) -> Result<Option<Cursor>, CatalogError> {
         let (bucket, policy) = (Arc::clone(&task.bucket), Arc::clone(&task.policy));
         let level = level_of(layout, segment, task, pass.kind);
-        let forms = task.schedule.plan.is_none().then(|| task.forms.clone());
+        if task.schedule.plan.is_none() && pass.forms.is_none() {
+            let (rules, mut forms) =
+                ((&*policy, self.conditions.min_urgency(task).0), task.forms.clone());
+            pass.found = self.catalog.count_waiting(segment, rules, &mut forms).await?;
+            (pass.forms, task.has_suspects) = (Some(forms), !pass.found.0.is_empty());
+        }
+        let forms = pass.forms.clone();
         let shard = Shard {
             bucket: &bucket,
             routing: &segment.routing,
@@ -411,8 +424,7 @@ impl Reencoder {
             forms: forms.as_deref(),
         };
         let (bodies, next) = self.catalog.bodies_at(shard, &pass.cursor).await?;
-        task.has_suspects =
-            !bodies.is_empty() || (task.has_suspects && pass.cursor != Cursor::start());
+        task.has_suspects |= !bodies.is_empty();
         let deadline = self.now() + STEP_MAX;
         for body in bodies {
             if self.now() >= deadline {
