@@ -29,8 +29,15 @@ fn manual_rounds() -> ClusterOptions {
 
 /// Returns what the tasks of repair, and the requests that they may cause, spend during `work`.
 async fn repair_cost_of(work: impl Future) -> Costs {
-    let tasks =
-        ["repair", "repair round", "count of leaves", "hints", "peer request", "peer transfer"];
+    let tasks = [
+        "repair",
+        "repair round",
+        "count of leaves",
+        "hints",
+        "peer request",
+        "peer transfer",
+        "call",
+    ];
     let mut costs = cost_of(work).await;
     costs.by_task.retain(|task, _| tasks.contains(task));
     costs.total = <_>::default();
@@ -39,7 +46,6 @@ async fn repair_cost_of(work: impl Future) -> Costs {
         costs.total.index_seeks += cost.index_seeks;
         costs.total.messages += cost.messages;
     }
-    println!("{:?}", costs.by_task);
     costs
 }
 
@@ -231,6 +237,7 @@ fn purging_and_idling_read_no_live_rows_or_votes() {
             let idling = repair_cost_of(harness.sleep(60)).await;
             for task in ["repair round", "count of leaves", "hints"] {
                 assert_eq!(idling.of(task).rows_read, 0, "{task} reads rows while idle");
+                assert_eq!(idling.of(task).leaves_read, 0, "{task} reads leaves while idle");
             }
             harness.delete(&bucket, 0..20).await;
             let purging = repair_cost_of(harness.sleep(100)).await;
@@ -259,21 +266,19 @@ fn idle_repair_does_not_depend_on_the_number_of_buckets() {
 }
 
 #[test]
-fn messages_of_a_round_grow_linearly_with_the_replicas() {
-    let [three, seven] = [3, 7].map(|nodes| {
-        run(ClusterOptions { nodes, ..manual_rounds() }, async |harness| {
-            let request =
-                CreateBucket::new("wide".parse().unwrap(), OwnerId("o".into()), Level::Strict);
-            let request = CreateBucket { n: Some(nodes), ..request };
-            Box::pin(harness.node(0).registry().create_bucket(request)).await.unwrap();
-            harness.sleep(5).await;
-            verify(harness).await;
-            verify(harness).await;
-            cost_of(verify(harness)).await.of("repair round").messages
-        })
+fn round_of_seven_replicas_needs_six_exchanges() {
+    run(ClusterOptions { nodes: 7, partitions: 64, ..manual_rounds() }, async |harness| {
+        let request =
+            CreateBucket::new("wide".parse().unwrap(), OwnerId("o".into()), Level::Strict);
+        let request = CreateBucket { n: Some(7), ..request };
+        Box::pin(harness.node(0).registry().create_bucket(request)).await.unwrap();
+        harness.sleep(5).await;
+        verify(harness).await;
+        verify(harness).await;
+        let calls = cost_of(verify(harness)).await.total.messages / 2 / 64;
+        // Each spoke gets a comparison and the verification. All pairs would need 42 calls.
+        assert!((12..18).contains(&calls), "{calls} calls for each partition");
     });
-    assert!(three > 0);
-    assert_eq!(seven, 3 * three, "six spokes must cost three times as much as two");
 }
 
 #[test]
