@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use prometheus::IntGaugeVec;
-use serde::{Deserialize, Serialize};
 
 use quorate_admin::admin_api::MediumUsage;
 use quorate_base::env::metrics::gauges;
@@ -59,8 +58,8 @@ impl MediaSettings {
     }
 }
 
-/// The usage that a node gossips, as JSON.
-#[derive(Debug, Serialize, Deserialize)]
+/// The usage that a node gossips.
+#[derive(Debug, PartialEq)]
 pub(crate) struct PublishedMedia {
     pub(crate) media: [MediumUsage; Medium::ALL.len()],
     /// The size of the metadata store, in bytes.
@@ -69,10 +68,49 @@ pub(crate) struct PublishedMedia {
     pub(crate) full: Vec<Medium>,
 }
 
+/// The JSON form of [`PublishedMedia`]. It has no field names, because a gossip value is limited to
+/// 256 bytes.
+type Compact = ([[u64; 7]; Medium::ALL.len()], u64, Vec<Medium>);
+
 impl PublishedMedia {
     /// Returns the usage of `peer`, or `None` if the peer is starting or runs an earlier release.
     pub(crate) fn of(peer: &PeerState) -> Option<Self> {
-        serde_json::from_str(peer.facts.get(MEDIA_FACT)?).ok()
+        Self::decode(peer.facts.get(MEDIA_FACT)?)
+    }
+
+    fn encode(&self) -> String {
+        let amounts = self.media.map(|it| {
+            [
+                it.disks,
+                it.is_counting.into(),
+                it.total.0,
+                it.free.0,
+                it.raw.0,
+                it.held.0,
+                it.misplaced.0,
+            ]
+        });
+        let compact: Compact = (amounts, self.metadata, self.full.clone());
+        serde_json::to_string(&compact).unwrap_or_default()
+    }
+
+    fn decode(text: &str) -> Option<Self> {
+        let (amounts, metadata, full): Compact = serde_json::from_str(text).ok()?;
+        let media = Medium::ALL.map(|medium| {
+            let [disks, counting, bytes @ ..] = amounts[medium as usize];
+            let [total, free, raw, held, misplaced] = bytes.map(ByteCount);
+            MediumUsage {
+                medium,
+                disks,
+                total,
+                free,
+                raw,
+                held,
+                misplaced,
+                is_counting: counting > 0,
+            }
+        });
+        Some(Self { media, metadata, full })
     }
 }
 
@@ -118,9 +156,9 @@ impl Node {
                 full.push(medium);
             }
         }
-        if let Ok(json) = serde_json::to_string(&PublishedMedia { media, metadata, full }) {
-            self.membership.gossip().publish(MEDIA_FACT, json);
-        }
+        self.membership
+            .gossip()
+            .publish(MEDIA_FACT, PublishedMedia { media, metadata, full }.encode());
     }
 
     /// Returns the worker that exports the logical and raw bytes of the cluster.
@@ -153,5 +191,35 @@ impl Node {
             set(&CLUSTER_BYTES, &["logical"], report.logical.0);
         }
         COUNT_INTERVAL
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ByteCount, Medium, MediumUsage, PublishedMedia};
+
+    #[test]
+    fn the_usage_of_a_node_with_petabytes_fits_into_a_gossip_value() {
+        let [total, free, raw, held, misplaced] =
+            [50, 40, 30, 20, 10].map(|it| ByteCount(it << 50));
+        let usage = |medium| MediumUsage {
+            medium,
+            disks: 999,
+            total,
+            free,
+            raw,
+            held,
+            misplaced,
+            is_counting: true,
+        };
+        let published = PublishedMedia {
+            media: Medium::ALL.map(usage),
+            metadata: 1 << 50,
+            full: Medium::ALL.into(),
+        };
+
+        let text = published.encode();
+        assert!(text.len() <= 256, "{text}");
+        assert_eq!(PublishedMedia::decode(&text), Some(published));
     }
 }

@@ -186,11 +186,12 @@ fn a_fast_disk_gives_up_extents_when_the_metadata_needs_its_space() {
             (it.media_bay(0), it.cluster.home_disk(it.cluster.founders()[0]).unwrap());
         let size = fast.used() * 100 / 89;
         fast.set_capacity(size);
+        home.restore("metadata", vec![0; usize::try_from(fast.used()).unwrap()]);
+        home.set_capacity(size + 1);
         it.sleep(10).await;
         assert_eq!(it.spilled_bytes(), 0, "the metadata is on another disk");
 
         // The same size and usage are what two directories of one file system report.
-        home.restore("metadata", vec![0; usize::try_from(fast.used()).unwrap()]);
         home.set_capacity(size);
         it.sleep(3).await;
         assert!((size / 10..size / 2).contains(&it.spilled_bytes()), "{}", it.spilled_bytes());
