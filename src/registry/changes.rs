@@ -17,7 +17,7 @@ use quorate_network::net::{HandlerError, Message, ServiceId, call_large};
 
 use super::buckets::CreateBucket;
 use super::error::RegistryError;
-use super::exchange::{FullTable, TableRows};
+use super::exchange::{FullTable, KnownRows, TableRows};
 use super::lock_rule::LockRule;
 use super::records::{BucketName, MAX_REPLICATION_FACTOR, Versioning};
 use super::secret_rotation::SecretState;
@@ -96,10 +96,9 @@ pub(super) enum RegistryRequest {
     Rows {
         table: TableId,
         after: Bytes,
-        /// The caller's digest of each group of rows. Groups with the same digest are omitted. Earlier
-        /// releases ignore this field.
-        #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        known: Vec<u64>,
+        /// The rows that the caller has, which are omitted. Earlier releases ignore this field.
+        #[serde(default)]
+        known: KnownRows,
     },
     /// Returns the row with this sort key.
     Row {

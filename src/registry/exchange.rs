@@ -52,6 +52,18 @@ pub(super) struct TableRows {
     pub(super) undecided: UndecidedRows,
 }
 
+/// Size in bytes above which a row is compared on its own, and not only as part of its group.
+const LARGE_ROW_BYTES: usize = 4096;
+
+/// Compact description of the rows that a member has.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct KnownRows {
+    /// Digest of each group of rows. The hash of a row's key selects its group.
+    pub(super) groups: Vec<u64>,
+    /// Digests of the large rows that are committed.
+    pub(super) large: BTreeSet<u64>,
+}
+
 /// One member's complete replica of a fully replicated table.
 pub(super) struct FullTable(TableSnapshot);
 
@@ -86,12 +98,29 @@ impl FullTable {
         digests
     }
 
-    /// Drops the groups of rows for which a peer has the same digest.
-    pub(super) fn differing_from(mut self, theirs: &[u64]) -> Self {
-        let ours = self.group_digests(theirs.len());
+    /// Iterates over the digests of the large rows that are committed, each with its sort key.
+    fn large_rows(&self) -> impl Iterator<Item = (&Bytes, u64)> {
+        let large = self.0.rows.iter().filter(|(sort, record)| {
+            record.len() > LARGE_ROW_BYTES && !self.0.undecided.contains_key(*sort)
+        });
+        large.map(|(sort, record)| (sort, murmur128(record) as u64))
+    }
+
+    fn known_rows(&self) -> KnownRows {
+        // This number balances the size of the digests against the size of one differing group.
+        let groups = self.group_digests(4 * self.0.rows.len().isqrt());
+        KnownRows { groups, large: self.large_rows().map(|(_, digest)| digest).collect() }
+    }
+
+    /// Drops the rows that a peer is known to have.
+    pub(super) fn differing_from(mut self, theirs: &KnownRows) -> Self {
+        let ours = self.group_digests(theirs.groups.len());
+        let shared = self.large_rows().filter(|(_, digest)| theirs.large.contains(digest));
+        let shared: BTreeSet<Bytes> = shared.map(|(sort, _)| sort.clone()).collect();
         self.0.rows.retain(|sort, _| {
-            let group = group_of(sort, theirs.len());
-            theirs.is_empty() || ours.get(group) != theirs.get(group)
+            let group = group_of(sort, ours.len());
+            (ours.is_empty() || ours.get(group) != theirs.groups.get(group))
+                && !shared.contains(sort)
         });
         self
     }
@@ -289,12 +318,7 @@ impl Registry {
         if self.digests_match(peer, table).await? {
             return Ok(true);
         }
-        let with_digests = |local: FullTable| {
-            // This number balances the size of the digests against the size of one differing group.
-            let groups = 4 * local.0.rows.len().isqrt();
-            (local.group_digests(groups), local)
-        };
-        let (known, local) = self.full_table(table, with_digests).await?;
+        let (known, local) = self.full_table(table, |local| (local.known_rows(), local)).await?;
         let (mut after, mut merged) = (Bytes::new(), true);
         loop {
             let request =

@@ -193,7 +193,7 @@ fn requests_and_responses() {
             RegistryRequest::Rows {
                 table: TableId::Credentials,
                 after: bytes(b"after"),
-                known: vec![1, 2],
+                known: crate::exchange::KnownRows { groups: vec![1, 2], large: [3].into() },
             },
         ],
     );

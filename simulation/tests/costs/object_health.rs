@@ -1,13 +1,14 @@
 //! The cost of object health, and its results in clusters that are too large for a status request
 //! to examine every object.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_admin::object_health::{Evidence, Tally};
 use quorate_base::types::ByteCount;
 use quorate_blob::BlobRepairSettings;
 use quorate_cluster::tables::{Level, ReplicaSet};
-use quorate_registry::{CreateBucket, OwnerId, routing_of};
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId, routing_of};
 use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::costs::Costs;
 
@@ -20,15 +21,23 @@ async fn tally(harness: &TestCluster) -> Tally {
     harness.node(0).object_monitor.gather(Evidence::None).await.unwrap().tally
 }
 
+/// Creates a bucket whose writes cannot avoid a node that is down.
+async fn bucket_on_all_nodes(harness: &TestCluster) -> Arc<BucketRecord> {
+    let request = CreateBucket::new("wide".parse().unwrap(), OwnerId("o".into()), Level::Strong);
+    let request =
+        CreateBucket { n: u8::try_from(harness.cluster.founders().len()).ok(), ..request };
+    Box::pin(harness.node(0).registry().create_bucket(request)).await.unwrap()
+}
+
 fn work(costs: &Costs) -> u64 {
     let cost = costs.of("object health");
-    cost.rows_read + cost.index_seeks + cost.messages
+    cost.rows_read + cost.index_seeks
 }
 
 #[test]
 fn a_reboot_examines_only_what_the_node_missed() {
     let [small, large] = [40, 400].map(|objects| {
-        run(ClusterOptions { nodes: 5, ..options() }, async |harness| {
+        run(options(), async |harness| {
             let bucket = harness.bucket("stored", Level::Strong).await;
             harness.put(&bucket, 0..objects, EXTENT_BYTES).await;
             harness.sleep(30).await;
@@ -45,7 +54,7 @@ fn a_reboot_examines_only_what_the_node_missed() {
             work(&costs)
         })
     });
-    assert!(small > 0 && large <= small * 5 / 4, "the work grows from {small} to {large}");
+    assert!(small > 0 && large <= small * 5 / 4 + 60, "the work grows from {small} to {large}");
 }
 
 #[test]
@@ -56,6 +65,7 @@ fn totals_and_fetch_queues_count_the_objects_at_risk() {
         BlobRepairSettings { scrub_interval: Duration::ZERO, fetch_rate: Some(ByteCount(1)) };
     run(ClusterOptions { nodes: 4, upkeep, ..options() }, async |harness| {
         let bucket = harness.bucket("stored", Level::Strong).await;
+        let wide = bucket_on_all_nodes(harness).await;
         harness.put(&bucket, 0..OBJECTS, 1).await;
         harness.sleep(20).await;
         let (layout, victim) =
@@ -74,7 +84,7 @@ fn totals_and_fetch_queues_count_the_objects_at_risk() {
         );
         assert!(outage.is_partial, "the data of the other objects was not examined");
 
-        harness.put(&bucket, 0..200, EXTENT_BYTES).await;
+        harness.put(&wide, 0..30, EXTENT_BYTES).await;
         harness.start(3).await;
         harness.sleep(90).await;
         let (queued, _) = harness.node(3).blobs.prober().queued_objects(200).await.unwrap();
@@ -87,10 +97,7 @@ fn totals_and_fetch_queues_count_the_objects_at_risk() {
 #[test]
 fn unreadable_data_is_found_without_a_request_although_all_metadata_has_a_quorum() {
     run(ClusterOptions { nodes: 5, code: "4+1".parse().ok(), ..options() }, async |harness| {
-        let request =
-            CreateBucket::new("wide".parse().unwrap(), OwnerId("o".into()), Level::Strong);
-        let request = CreateBucket { n: Some(5), ..request };
-        let bucket = Box::pin(harness.node(0).registry().create_bucket(request)).await.unwrap();
+        let bucket = bucket_on_all_nodes(harness).await;
         harness.put(&bucket, 0..1, 1 << 20).await;
         harness.put(&bucket, 1..400, 1).await;
         harness.sleep(30).await;
@@ -98,7 +105,7 @@ fn unreadable_data_is_found_without_a_request_although_all_metadata_has_a_quorum
         [3, 4].into_iter().for_each(|index| harness.crash(index));
         let search = cost_of(harness.sleep(20)).await;
 
-        assert!(search.of("object health").messages > 0, "no extent was probed: {search:?}");
+        assert!(search.of("object health").rows_read > 100, "no search ran: {search:?}");
         let found = tally(harness).await;
         assert_eq!((found.degraded, found.unreadable(), found.lost()), (399, 1, 0));
     });

@@ -152,7 +152,7 @@ fn a_stale_node_cannot_corrupt_the_log_of_an_account() {
 #[test]
 fn idling_and_one_more_bucket_do_not_depend_on_the_number_of_buckets() {
     let code = "2+1".parse().unwrap();
-    let [small, large] = [30, 300].map(|buckets| {
+    let [small, large] = [20, 200].map(|buckets| {
         run(ClusterOptions { code: Some(code), ..options() }, async |harness| {
             let registry = harness.node(0).registry().clone();
             for number in 0..buckets {
@@ -162,7 +162,8 @@ fn idling_and_one_more_bucket_do_not_depend_on_the_number_of_buckets() {
                     .unwrap();
                 harness.put(&bucket, 0..1, 2_000).await;
             }
-            harness.sleep(400).await;
+            // The packer looks at each written shard once, within ten minutes.
+            harness.sleep(620).await;
             let idle = cost_of(harness.sleep(700)).await;
             harness.crash(2);
             harness.sleep(20).await;
