@@ -415,6 +415,7 @@ def test_disks_and_encryption_keys_are_managed(new_tab, new_cluster, tmp_path):
     tab.confirm("Retire")
     expect(tab.row("Disks", str(disks[1]))).to_contain_text("retired")
     assert "retired" in node.cli("disk", "list").stdout
+    expect(tab.row("Usage by medium", "regular")).to_be_visible()
     tab.pictures("disks")
 
     tab.follow("Encryption keys")

@@ -117,6 +117,7 @@ def test_a_transition_moves_every_kind_of_body_off_the_fast_disks(
         assert response["StorageClass"] == COLD, key
         assert response["Body"].read() == body, key
     assert held(cluster, "fast") == 0
+    eventually(lambda: report(node, "disk", "usage")["media"][0]["held"] == 0)
     usage = report(node, "disk", "usage")
     assert usage["classes"] == [{**hot, "logical": 0}, {"class": COLD, "medium": "regular", "logical": logical}]
     assert (usage["logical"], usage["is_counted"], usage["unreported"]) == (logical, True, [])
