@@ -1,18 +1,15 @@
 //! The media of this node: their settings, and the publication of their usage through gossip and
 //! metrics.
 
-use std::sync::{Arc, LazyLock, Weak};
-use std::time::Duration;
+use std::sync::LazyLock;
 
-use futures_util::FutureExt;
 use prometheus::IntGaugeVec;
 
 use quorate_admin::admin_api::MediumUsage;
 use quorate_base::env::metrics::gauges;
-use quorate_base::env::{NextStep, Step, Worker};
 use quorate_base::types::{ByteCount, Medium};
 use quorate_catalog::ClassMedia;
-use quorate_cluster::membership::{Liveness, PeerState};
+use quorate_cluster::membership::PeerState;
 use quorate_store::DiskCondition;
 
 use super::config::Extensions;
@@ -22,23 +19,11 @@ use super::start::Node;
 /// The gossip key of a node's [`PublishedMedia`].
 const MEDIA_FACT: &str = "media";
 
-/// The interval at which the cluster's usage is counted for the metrics.
-const COUNT_INTERVAL: Duration = Duration::from_secs(300);
-
-/// The interval at which a node checks whether it has become responsible for that count.
-const STANDBY_INTERVAL: Duration = Duration::from_secs(30);
-
 static MEDIUM_BYTES: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     let help = "Space on this node's disks of each medium (fast or regular), in bytes. The kind label \
         is total, free, held (live extent data), or misplaced (data that belongs on this medium but \
         is stored on the other one).";
     gauges("quorate_disk_medium_bytes", help, &["medium", "kind"])
-});
-
-static CLUSTER_BYTES: LazyLock<IntGaugeVec> = LazyLock::new(|| {
-    let help = "Data in the whole cluster, in bytes. The kind label is logical (as clients wrote it) \
-        or raw (on disk, with redundancy and metadata). One node reports it every five minutes.";
-    gauges("quorate_disk_cluster_bytes", help, &["kind"])
 });
 
 /// The media of a node's disks and storage classes.
@@ -159,38 +144,6 @@ impl Node {
         self.membership
             .gossip()
             .publish(MEDIA_FACT, PublishedMedia { media, metadata, full }.encode());
-    }
-
-    /// Returns the worker that exports the logical and raw bytes of the cluster.
-    pub(super) fn usage_exporter(self: &Arc<Self>) -> Worker {
-        let step: Step<Weak<Self>> = |node| {
-            async move { Some(NextStep::after(node.upgrade()?.export_usage().await)) }.boxed()
-        };
-        Worker::new("usage metrics", NextStep::after(STANDBY_INTERVAL), Arc::downgrade(self), step)
-    }
-
-    /// Updates the metrics if this node is the first live member. Returns the pause that follows.
-    async fn export_usage(&self) -> Duration {
-        let Some(layout) = self.membership.holder().current() else { return STANDBY_INTERVAL };
-        let can_export = |peer: &PeerState| {
-            peer.liveness == Liveness::Up
-                && layout.member(peer.node).is_some()
-                && peer.facts.contains_key(MEDIA_FACT)
-        };
-        let first = self.peers().into_iter().filter(can_export).map(|peer| peer.node).min();
-        if first != Some(self.coordinator.context().node) {
-            CLUSTER_BYTES.reset();
-            return STANDBY_INTERVAL;
-        }
-        let report = self.usage_report().await;
-        CLUSTER_BYTES.reset();
-        if report.unreported.is_empty() {
-            set(&CLUSTER_BYTES, &["raw"], report.raw.0);
-        }
-        if report.is_counted {
-            set(&CLUSTER_BYTES, &["logical"], report.logical.0);
-        }
-        COUNT_INTERVAL
     }
 }
 

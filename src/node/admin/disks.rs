@@ -85,6 +85,16 @@ impl Node {
             medium: self.catalog.medium_of(class),
             logical: ByteCount(counts.class_bytes[class as usize]),
         });
+        UsageReport {
+            logical: ByteCount(counts.usage.charged().bytes),
+            is_counted: counts.is_complete,
+            classes: classes.filter(|it| it.logical.0 > 0 || it.medium == Medium::Fast).collect(),
+            ..self.raw_usage()
+        }
+    }
+
+    /// Returns a report with only the raw amounts, which come from gossip.
+    pub(crate) fn raw_usage(&self) -> UsageReport {
         let mut media = Medium::ALL.map(|medium| MediumUsage { medium, ..MediumUsage::default() });
         let (peers, layout) = (self.peers(), self.membership.holder().current());
         let (mut metadata, mut unreported) = (0_u64, Vec::new());
@@ -99,13 +109,13 @@ impl Node {
             media.iter_mut().zip(&published.media).for_each(|(sum, usage)| sum.absorb(usage));
         }
         UsageReport {
-            logical: ByteCount(counts.usage.charged().bytes),
-            is_counted: counts.is_complete,
+            logical: ByteCount(0),
+            is_counted: false,
             raw: ByteCount(media.iter().map(|it| it.raw.0).fold(metadata, u64::saturating_add)),
             metadata: ByteCount(metadata),
             unreported,
             media: media.into(),
-            classes: classes.filter(|it| it.logical.0 > 0 || it.medium == Medium::Fast).collect(),
+            classes: Vec::new(),
         }
     }
 
