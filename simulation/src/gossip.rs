@@ -289,6 +289,8 @@ async fn deliver(
 
 impl Gossip for SimGossip {
     fn publish(&self, fact: &str, value: String) {
+        let limit = quorate_cluster::membership::facts::VALUE_BYTES_MAX;
+        assert!(value.len() <= limit, "real gossip would drop the fact {fact}: {value}");
         let mut view = self.view.lock();
         if let Some(own) = view.entries.get_mut(&self.member.node) {
             Arc::make_mut(&mut own.state.facts).insert(fact.to_owned(), value);

@@ -294,7 +294,7 @@ impl Census {
         own.retain(|backlog| is_overdue(backlog.oldest, now));
         own.sort_by_key(|backlog| std::cmp::Reverse(backlog.pending));
         own.truncate(PUBLISHED_MAX);
-        let fact = serde_json::to_string(&own).ok().filter(|_| !own.is_empty()).unwrap_or_default();
+        let fact = encode_backlogs(own.clone());
         if fact != self.published {
             self.gossip.publish(facts::BACKLOGS, fact.clone());
             self.published = fact;
@@ -355,9 +355,24 @@ fn by_target(backlogs: Vec<TargetBacklog>) -> Vec<TargetBacklog> {
     sums.into_values().collect()
 }
 
+/// Encodes backlogs as a gossip value. If they do not fit, error texts are dropped first, and then
+/// whole backlogs, each from the end.
+fn encode_backlogs(mut backlogs: Vec<TargetBacklog>) -> String {
+    while !backlogs.is_empty() {
+        let value = serde_json::to_string(&backlogs).unwrap_or_default();
+        if value.len() <= facts::VALUE_BYTES_MAX {
+            return value;
+        }
+        if backlogs.iter_mut().rev().find_map(|backlog| backlog.error.take()).is_none() {
+            backlogs.pop();
+        }
+    }
+    String::new()
+}
+
 #[cfg(test)]
 mod tests {
-    use super::{BucketRecord, Level, Purpose, UnixMillis, may_process};
+    use super::{BucketRecord, Level, Purpose, TargetBacklog, UnixMillis, may_process};
     use quorate_registry::settings::{SubscriptionRules, Subscriptions};
 
     #[test]
@@ -370,5 +385,22 @@ mod tests {
 
         assert!(!may_process(&without_it(4), id));
         assert!(may_process(&without_it(6), id));
+    }
+
+    #[test]
+    fn backlogs_with_long_errors_fit_into_gossip() {
+        let backlog = |number| TargetBacklog {
+            target: format!("target-{number}"),
+            purpose: Purpose::Site,
+            pending: 1_000,
+            oldest: UnixMillis(1 << 41),
+            error: Some("é".repeat(super::ERROR_CHARS_MAX)),
+        };
+
+        let value = super::encode_backlogs((0..super::PUBLISHED_MAX).map(backlog).collect());
+
+        assert!(value.len() <= super::facts::VALUE_BYTES_MAX);
+        let decoded: Vec<TargetBacklog> = serde_json::from_str(&value).unwrap();
+        assert_eq!((decoded.len(), &decoded[0]), (super::PUBLISHED_MAX, &backlog(0)));
     }
 }

@@ -42,9 +42,6 @@ static INCARNATIONS: std::sync::LazyLock<prometheus::IntGauge> = std::sync::Lazy
     )
 });
 
-/// The maximum length of a fact's value, in bytes. Each round carries the changed facts, and a
-/// gossip message is limited to 64 KiB.
-const FACT_BYTES_MAX: usize = 256;
 /// The bytes available for incarnations in a chitchat message: 65,507 minus 103 bytes of overhead.
 const INCARNATION_BYTES_MAX: usize = 65_404;
 /// The bytes per incarnation excluding the IP address. They cover the node ID, the boot counter and
@@ -187,7 +184,7 @@ impl ChitchatGossip {
 
 impl Gossip for ChitchatGossip {
     fn publish(&self, fact: &str, value: String) {
-        if value.len() > FACT_BYTES_MAX {
+        if value.len() > super::facts::VALUE_BYTES_MAX {
             log::warn!(
                 fact,
                 length = value.len(),

@@ -1,5 +1,9 @@
 //! The keys of the facts (key-value pairs) that nodes publish through gossip.
 
+/// The maximum length of a fact's value, in bytes. Gossip drops a longer value, because each round
+/// carries the changed facts in one message of at most 64 KiB.
+pub const VALUE_BYTES_MAX: usize = 2_048;
+
 /// The node's name.
 pub const NAME: &str = "name";
 /// The node's zone.
