@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_base::env::{Tasks, blocking};
 use quorate_base::types::ByteCount;
 use quorate_cluster::tables::Level;
+use quorate_node::config::Config;
 use quorate_simulation::clock::WorldTime;
 use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::costs::Costs;
@@ -15,7 +16,7 @@ use quorate_simulation::power::Power;
 use quorate_simulation::tasks::SimTasks;
 use quorate_store::{Create, Disk};
 
-use super::{TestCluster, assert_flat, cost_of, options, run};
+use super::{TestCluster, assert_flat, cost_of, options, run_configured};
 
 /// The sizes of an inline body, a small extent and a streamed extent.
 const SIZES: [usize; 3] = [100, 2_000, 6_000];
@@ -38,7 +39,11 @@ static PHASES: LazyLock<[Phases; 2]> = LazyLock::new(|| {
         segment_size: ByteCount::mib(16),
         ..options()
     };
-    [100, 1_000].map(|objects| run(options, async |harness| measure(harness, objects).await))
+    let mut config = Config::default();
+    config.packing.age = Duration::from_secs(20);
+    [100, 1_000].map(|objects| {
+        run_configured(options, &config, async |harness| measure(harness, objects).await)
+    })
 });
 
 /// Stores `objects` objects of each size, and then measures the phases.

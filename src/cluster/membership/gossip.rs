@@ -36,8 +36,8 @@ pub struct PeerState {
 /// A gossip service. Production uses `chitchat` over QUIC, and the simulation uses a deterministic
 /// test double.
 pub trait Gossip: Send + Sync + 'static {
-    /// Publishes a fact about this node. Facts must be small (under 256 bytes) and should rarely
-    /// change.
+    /// Publishes a fact about this node. Facts must be small (see `facts::VALUE_BYTES_MAX`) and
+    /// should rarely change.
     fn publish(&self, fact: &str, value: String);
 
     /// Returns all known nodes, including this one, sorted by ID.
