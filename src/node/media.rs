@@ -54,7 +54,7 @@ pub(crate) struct PublishedMedia {
 }
 
 /// The JSON form of [`PublishedMedia`]. It has no field names, because a gossip value is limited to
-/// 256 bytes.
+/// [`VALUE_BYTES_MAX`](quorate_cluster::membership::facts::VALUE_BYTES_MAX).
 type Compact = ([[u64; 7]; Medium::ALL.len()], u64, Vec<Medium>);
 
 impl PublishedMedia {
@@ -172,7 +172,7 @@ mod tests {
         };
 
         let text = published.encode();
-        assert!(text.len() <= 256, "{text}");
+        assert!(text.len() <= quorate_cluster::membership::facts::VALUE_BYTES_MAX, "{text}");
         assert_eq!(PublishedMedia::decode(&text), Some(published));
     }
 }
