@@ -148,6 +148,12 @@ impl Repair {
         partition: Partition,
         fence: HybridTime,
     ) -> Result<Option<HybridTime>, ReplicationError> {
+        // The HLC is no bound here. It follows the last timestamp of an idle peer with a fast clock
+        // as soon as that timestamp is within the permitted drift.
+        if self.context().clock.wall().0 < fence.millis() {
+            let reason = "this node's wall clock is behind the partition's write fence";
+            return Err(ReplicationError::ClockSkew(reason.to_owned()));
+        }
         self.local_status().floors.raise_fence(partition, fence).await?;
         self.hints.oldest(partition).await
     }
