@@ -85,6 +85,8 @@ fn totals_and_fetch_queues_count_the_objects_at_risk() {
         assert!(outage.is_partial, "the data of the other objects was not examined");
 
         harness.put(&wide, 0..30, EXTENT_BYTES).await;
+        // Until the writes to the node have timed out, they would still reach it.
+        harness.sleep(60).await;
         harness.start(3).await;
         harness.sleep(90).await;
         let (queued, _) = harness.node(3).blobs.prober().queued_objects(200).await.unwrap();
