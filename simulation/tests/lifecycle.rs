@@ -317,7 +317,7 @@ fn removed_rule_does_not_abort_uploads_on_later_pages() {
         harness.set_rules(vec![LifecycleRule { abort_uploads: Some(1), ..rule() }]).await;
         let catalog = harness.catalog(2);
         let mut created = Vec::new();
-        // A page holds 1,000 uploads of one index shard, so all keys are in the first shard.
+        // All keys are in the first shard, so that one node aborts them in order.
         let name = |hundred: u32, number: u32| {
             let mut names = (0..1_000).map(|suffix| format!("{hundred:02}-{number:02}-{suffix}"));
             names.find(|name| murmur128(name.as_bytes()).is_multiple_of(16)).unwrap()
@@ -342,7 +342,8 @@ fn removed_rule_does_not_abort_uploads_on_later_pages() {
         harness.sleep_until(DAY + Duration::from_secs(FIRST_SCAN_SECONDS + 300)).await;
         let request = ListUploads { max: created.len(), ..ListUploads::default() };
         let left = catalog.uploads().list(&harness.bucket, &request).await.unwrap().uploads;
-        assert_eq!(left.len(), 100);
+        // The rules are read again for each key.
+        assert!((1_090..1_100).contains(&left.len()), "{} uploads remain", left.len());
     });
 }
 

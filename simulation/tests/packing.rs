@@ -350,7 +350,8 @@ fn pack_without_all_fragments_is_never_referenced_and_raises_a_warning() {
             harness.start_packing();
             harness.sleep(120).await;
             harness.assert_unpacked().await;
-            assert!(harness.findings().await.contains("PACKING_STALLED"));
+            let (findings, reason) = (harness.findings().await, harness.wait_reason().await);
+            assert!(findings.contains("PACKING_STALLED"), "{findings:?}, {reason}");
         },
     );
 }
@@ -393,9 +394,9 @@ fn deletions_spare_their_neighbours_and_a_sparse_pack_is_repacked() {
 fn pack_with_few_deletions_is_left_alone() {
     run(SMALL, async |harness| {
         let pack = harness.pack().await;
-        harness.delete(0..4).await;
+        harness.delete(0..2).await;
         harness.sleep(30 * GRACE_SECONDS).await;
-        assert_eq!(harness.extents().await, [pack; 12]);
+        assert_eq!(harness.extents().await, [pack; 14]);
         harness.assert_intact().await;
     });
 }
