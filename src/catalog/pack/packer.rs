@@ -160,11 +160,20 @@ impl Packer {
         } else {
             BTreeMap::new()
         };
+        // A split or a widening replaces the segments of a shard, which must not hide its failures.
+        let mut failures: BTreeMap<Bytes, u32> = BTreeMap::new();
+        for (segment, last) in before.iter().filter(|(_, last)| last.failed_scans > 0) {
+            let count = failures.entry(segment.routing.clone()).or_default();
+            *count = last.failed_scans.max(*count);
+        }
         for shard in self.watch.affected(&changes) {
             let work = self.watch.work_of(catalog, &shard);
             let Some(work) = work.filter(|work| !work.forms.is_empty()) else { continue };
             for segment in assignment.own_segments(&shard, work.bucket.n) {
-                let known = before.remove(&segment).unwrap_or_default();
+                let failed_scans = failures.get(&shard).copied().unwrap_or(0);
+                let known = before
+                    .remove(&segment)
+                    .unwrap_or_else(|| LastScan { failed_scans, ..LastScan::default() });
                 let last = self.segments.entry(segment).or_insert(known);
                 if last.codes != work.policy || changes.shards.contains(&shard) {
                     last.due = 0;
