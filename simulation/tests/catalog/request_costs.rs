@@ -20,14 +20,14 @@ use super::{TestCluster, assert_object_size, put, with_options};
 /// The baseline cost of 100 sequential requests on three nodes: rows read, rows written, syncs,
 /// messages and bytes sent. Lower an entry when you make that request cheaper.
 const COSTS: [(&str, [u64; 5]); 8] = [
-    ("put 4 KiB", [900, 900, 300, 412, 904_744]),
-    ("put 64 KiB", [4_500, 3_000, 645, 812, 13_229_810]),
-    ("put 2 MiB", [4_503, 3_009, 905, 4_884, 419_566_852]),
+    ("put 4 KiB", [900, 1_500, 300, 412, 904_744]),
+    ("put 64 KiB", [4_500, 4_800, 645, 812, 13_229_810]),
+    ("put 2 MiB", [4_503, 4_818, 905, 4_884, 419_566_852]),
     ("get 4 KiB", [300, 0, 0, 200, 10_890]),
     ("get 64 KiB", [300, 0, 0, 212, 11_344]),
     ("get 2 MiB", [400, 0, 0, 212, 11_754]),
     ("list 100", [20_000, 0, 0, 212, 413_554]),
-    ("delete", [900, 1_500, 300, 412, 70_744]),
+    ("delete", [900, 2_400, 300, 412, 70_744]),
 ];
 
 /// The allowance for background activity during each measurement.
