@@ -2,6 +2,7 @@
 //! taken back in when it returns.
 
 mod absence;
+mod out_members;
 mod widening;
 
 use std::ops::Range;

@@ -32,6 +32,8 @@ struct PeerSnapshot {
     supports_storage_features: Option<bool>,
     /// The peer's feature revision. `None` while the peer is starting.
     revision: Option<u32>,
+    /// The feature revisions that the peer knows for the members that are out.
+    out_revisions: BTreeMap<NodeId, u32>,
 }
 
 type Snapshot = BTreeMap<NodeId, PeerSnapshot>;
@@ -94,6 +96,7 @@ fn take_snapshot(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
                     .facts
                     .contains_key(facts::ZONE)
                     .then(|| facts::revision(&peer.facts)),
+                out_revisions: facts::out_revisions(&peer.facts),
             };
             (peer.node, snapshot)
         })
@@ -122,8 +125,15 @@ impl PeerView for GossipPeerView {
     }
 
     fn revision(&self, node: NodeId) -> u32 {
-        let reported = self.snapshot.load().get(&node).and_then(|known| known.revision);
-        reported.or_else(|| Some(self.address_book.get(node)?.revision)).unwrap_or(0)
+        let snapshot = self.snapshot.load();
+        let reported = snapshot.get(&node).and_then(|known| known.revision);
+        // If the peers disagree, the lowest revision is the safe one.
+        let relayed =
+            || snapshot.values().filter_map(|it| it.out_revisions.get(&node).copied()).min();
+        reported
+            .or_else(|| Some(self.address_book.get(node)?.revision))
+            .or_else(relayed)
+            .unwrap_or(0)
     }
 
     fn names(&self) -> BTreeMap<NodeId, String> {

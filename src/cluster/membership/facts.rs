@@ -1,5 +1,9 @@
 //! The keys of the facts (key-value pairs) that nodes publish through gossip.
 
+use std::collections::BTreeMap;
+
+use quorate_base::types::NodeId;
+
 /// The maximum length of a fact's value, in bytes. Gossip drops a longer value, because each round
 /// carries the changed facts in one message of at most 64 KiB.
 pub const VALUE_BYTES_MAX: usize = 2_048;
@@ -54,9 +58,37 @@ pub const SCALING_REVISION: u32 = 2;
 
 /// Returns the feature revision in a node's facts.
 #[must_use]
-pub fn revision(facts: &std::collections::BTreeMap<String, String>) -> u32 {
+pub fn revision(facts: &BTreeMap<String, String>) -> u32 {
     facts.get(REVISION).and_then(|text| text.parse().ok()).unwrap_or(0)
 }
+
+/// The last known feature revisions of the members that are out, as `ID:REVISION` pairs separated by
+/// commas. Gossip forgets a dead node, so a node that joins later has no other source for them.
+pub const OUT_REVISIONS: &str = "out_revisions";
+/// The maximum length of one pair in [`OUT_REVISIONS`], including its separators.
+const OUT_REVISION_BYTES_MAX: usize = 44;
+
+/// Returns the value of [`OUT_REVISIONS`]. It omits unknown revisions, and those that do not fit.
+#[must_use]
+pub fn encode_out_revisions(revisions: impl Iterator<Item = (NodeId, u32)>) -> String {
+    let pairs: Vec<String> = revisions
+        .filter(|(_, revision)| *revision > 0)
+        .take(VALUE_BYTES_MAX / OUT_REVISION_BYTES_MAX)
+        .map(|(node, revision)| format!("{node}:{revision}"))
+        .collect();
+    pairs.join(",")
+}
+
+/// Returns the [`OUT_REVISIONS`] in a node's facts.
+#[must_use]
+pub fn out_revisions(facts: &BTreeMap<String, String>) -> BTreeMap<NodeId, u32> {
+    let parse = |pair: &str| -> Option<(NodeId, u32)> {
+        let (node, revision) = pair.split_once(':')?;
+        Some((node.parse().ok()?, revision.parse().ok()?))
+    };
+    facts.get(OUT_REVISIONS).map_or("", String::as_str).split(',').filter_map(parse).collect()
+}
+
 /// The node's count of objects that would not survive the loss of a zone. Releases that cannot
 /// re-encode objects do not publish this fact.
 pub const ZONE_UNSAFE: &str = "zone_unsafe";

@@ -53,12 +53,21 @@ pub(super) struct HealerState {
     pub(super) timers: Timers,
     /// The holds of the last decision.
     pub(super) holds: BTreeMap<NodeId, Hold>,
+    /// The published value of [`facts::OUT_REVISIONS`].
+    out_revisions: String,
 }
 
 impl Default for HealerState {
     fn default() -> Self {
-        let (rebuild_after, checked_at, timers, holds) = <_>::default();
-        Self { settings: HealingSettings::DISABLED, rebuild_after, checked_at, timers, holds }
+        let (rebuild_after, checked_at, timers, holds, out_revisions) = <_>::default();
+        Self {
+            settings: HealingSettings::DISABLED,
+            rebuild_after,
+            checked_at,
+            timers,
+            holds,
+            out_revisions,
+        }
     }
 }
 
@@ -104,6 +113,7 @@ impl Topology {
             (self.coordinator.context().clock.monotonic(), self.down_members(&layout));
         self.healer.state.lock().timers.observe(now, &layout, &down);
         self.update_healing_metrics(&layout);
+        self.publish_out_revisions(&layout);
         let inputs = (layout.version(), down.clone());
         if last.inputs == inputs && last.ticks_left > 0 {
             last.ticks_left -= 1;
@@ -125,6 +135,18 @@ impl Topology {
             log::debug!(%error, "failed to commit a self-healing change; will retry");
         }
         next.with_error_of(&result)
+    }
+
+    /// Publishes the revisions of the members that are out, for the nodes that never saw them.
+    fn publish_out_revisions(&self, layout: &Layout) {
+        let out = layout.course().healing.out.keys();
+        let revisions = out.map(|node| (*node, self.coordinator.peers().revision(*node)));
+        let value = facts::encode_out_revisions(revisions);
+        let published =
+            std::mem::replace(&mut self.healer.state.lock().out_revisions, value.clone());
+        if published != value {
+            self.membership.gossip().publish(facts::OUT_REVISIONS, value);
+        }
     }
 
     /// Removes from the layout whatever the cluster no longer has to wait for.
