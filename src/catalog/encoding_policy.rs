@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_base::ring::FragmentPlacement;
-use quorate_base::types::{Code, Medium};
+use quorate_base::ring::{FragmentPlacement, Layout};
+use quorate_base::types::{Code, Medium, Zone};
 use quorate_blob::{CHUNK_BYTES, ExtentRef};
 use quorate_registry::settings::StorageClass;
 
@@ -43,7 +43,7 @@ pub(super) fn manifest_code(extents: &[ExtentRef], fits: impl Fn(Code) -> bool) 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Mismatch {
     /// The extent would not survive the loss of a zone, and is not rewritten until the
-    /// configuration is corrected.
+    /// configuration is corrected, or until a member that is out is removed.
     UnsafeAsConfigured,
     /// The extent is safe, but its class now uses a different form or medium.
     Outdated,
@@ -111,6 +111,9 @@ pub(super) struct EncodingPolicy {
     replicas: usize,
     rules: BTreeMap<StorageClass, ClassRule>,
     media: ClassMedia,
+    /// The number of storage nodes in each zone once the members that are out have returned. It is
+    /// empty if no member is out.
+    restored_zones: Vec<usize>,
 }
 
 impl EncodingPolicy {
@@ -138,12 +141,38 @@ impl EncodingPolicy {
             (class, ClassRule { code, scope })
         };
         let rules = StorageClass::ALL.into_iter().map(rule).collect();
-        Self { placement: placement.clone(), replicas, rules, media: ClassMedia::default() }
+        Self {
+            placement: placement.clone(),
+            replicas,
+            rules,
+            media: ClassMedia::default(),
+            restored_zones: Vec::new(),
+        }
     }
 
     /// Also requires the extents of each class in `media` to be on its medium.
     pub(super) fn with_media(self, media: &ClassMedia) -> Self {
         Self { media: media.clone(), ..self }
+    }
+
+    /// Keeps the codes that are zone-unsafe only while members of `layout` are out. Otherwise, one
+    /// failed node would cause all their objects to be rewritten, possibly to twice their size.
+    pub(super) fn with_out_members(self, layout: &Layout) -> Self {
+        if layout.course().healing.out.is_empty() {
+            return self;
+        }
+        let mut zones: BTreeMap<&Zone, usize> = BTreeMap::new();
+        for member in layout.target().members() {
+            let stores = member.capacity.owns() || layout.course().is_out(member.node);
+            *zones.entry(&member.zone).or_default() += usize::from(stores);
+        }
+        Self { restored_zones: zones.into_values().collect(), ..self }
+    }
+
+    /// Returns whether members are out, and `code` survives the loss of a zone once they return.
+    fn is_safe_once_restored(&self, code: Code) -> bool {
+        let slots = self.restored_zones.iter().map(|nodes| code.parity().min(*nodes));
+        slots.sum::<usize>() >= code.fragments()
     }
 
     /// Returns the medium to which the extents of `class` are moved, or `None` if they stay.
@@ -204,6 +233,9 @@ impl EncodingPolicy {
         match (form.code, scope) {
             (Some(code), _) if !self.fits(code) => Some(Mismatch::TooWide),
             (_, ReencodeScope::TooWideOnly) => is_unsafe.then_some(Mismatch::UnsafeAsConfigured),
+            (Some(code), _) if is_unsafe && self.is_safe_once_restored(code) => {
+                Some(Mismatch::UnsafeAsConfigured)
+            }
             _ if is_unsafe => Some(Mismatch::ZoneUnsafe),
             _ if self.medium(class).is_some_and(|it| it != form.medium) => Some(Mismatch::Outdated),
             (Some(code), ReencodeScope::Suitable) if code.parity() + 1 >= self.replicas => None,

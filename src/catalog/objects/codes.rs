@@ -134,5 +134,6 @@ impl Catalog {
         let is_disputed = |class| agreement.disputed.contains(&class);
         EncodingPolicy::new(placement, usize::from(bucket.n), &agreement.agreed, is_disputed)
             .with_media(&agreement.media.agreed)
+            .with_out_members(layout)
     }
 }

@@ -28,8 +28,9 @@ pub(super) struct Schemes {
     pub(super) factors: BTreeSet<usize>,
     /// The highest replication factor of an existing bucket.
     pub(super) replicas_max: usize,
-    /// Whether all members can heal around the rows that have only one replica.
-    pub(super) records_sole_holders: bool,
+    /// Whether all members can heal around the rows that have only one replica, and keep a code that
+    /// is zone-unsafe only while a member is out.
+    pub(super) is_upgraded: bool,
     /// The codes of existing buckets, without the codes that the cluster is already too small for.
     pub(super) codes: BTreeSet<Code>,
 }
@@ -92,7 +93,7 @@ pub(super) fn lacks_sources(
     let is_short = |nodes: &[NodeId]| {
         nodes.contains(&node)
             && live(nodes) <= tolerated_failures(nodes.len())
-            && !(nodes.len() == 1 && schemes.records_sole_holders)
+            && !(nodes.len() == 1 && schemes.is_upgraded)
     };
     layout.all_partitions().find_map(|partition| {
         let replica_set = ReplicaSet::of(layout, partition);
@@ -135,10 +136,13 @@ pub(super) fn plan_involves(layout: &Layout, node: NodeId) -> bool {
         || layout.all_partitions().any(involves)
 }
 
-/// Checks that every code that survives the loss of a zone still does so in `target`. Otherwise the
-/// cluster would re-encode all objects with that code.
+/// Checks that every code that survives the loss of a zone still does so in `target`, if an earlier
+/// release would otherwise re-encode all objects with that code.
+///
+/// Marking out does not itself weaken such a code. The code has a fragment on the failed member in
+/// every partition, so it stopped surviving the loss of a zone when that member failed.
 pub(super) fn weakens_code(layout: &Layout, target: &Layout, schemes: &Schemes) -> Option<Hold> {
-    if schemes.codes.is_empty() {
+    if schemes.is_upgraded || schemes.codes.is_empty() {
         return None;
     }
     let (before, after) = (layout.target().fragment_placement(), target.fragment_placement());

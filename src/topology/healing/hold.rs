@@ -39,7 +39,7 @@ pub(super) enum Hold {
     AutomaticPlan,
     /// The plan would have this danger, so an operator would have to force it.
     Danger(String),
-    /// This code would no longer survive the loss of a zone.
+    /// This code would no longer survive the loss of a zone, and a member has not been upgraded.
     CodeZoneUnsafe(Code),
     /// This node would gain data, but has too little free space or has not reported its free space.
     DiskSpace(NodeId),
@@ -122,14 +122,15 @@ impl Hold {
                 format!("{} can still reach it, which suggests a network partition", name(*voter))
             }
             Self::Danger(danger) => danger.clone(),
-            Self::CodeZoneUnsafe(code) => {
-                format!("erasure code {code} would no longer survive the loss of a zone")
-            }
+            Self::CodeZoneUnsafe(code) => format!(
+                "erasure code {code} would no longer survive the loss of a zone, and a member has \
+                 not been upgraded"
+            ),
             Self::DiskSpace(node) => {
                 format!("{} does not report enough free space for its share", name(*node))
             }
-            Self::WrittenOff => { "it was written off and is still emptying its disks".to_owned() }
-Self::NotReady => "it is being rebuilt or its disk is not healthy".to_owned(),
+            Self::WrittenOff => "it was written off and is still emptying its disks".to_owned(),
+            Self::NotReady => "it is being rebuilt or its disk is not healthy".to_owned(),
         };
         format!("it is not {action} because {cause}")
     }

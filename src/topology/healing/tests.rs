@@ -125,6 +125,15 @@ fn erasure_code_must_still_fit_and_survive_a_zone() {
 }
 
 #[test]
+fn zone_safety_of_a_code_does_not_prevent_healing_after_the_upgrade() {
+    let layout = cluster("aabbccc");
+    let mut upgraded = with_code(situation(&layout, &[1]), "4+2".parse().unwrap());
+    upgraded.schemes.is_upgraded = true;
+
+    assert_eq!(hold(&upgraded), None);
+}
+
+#[test]
 fn majority_of_voters_must_agree_and_none_may_reach_the_member() {
     let layout = cluster("aaaaa");
     let mut situation = situation(&layout, &[1]);
@@ -180,7 +189,7 @@ fn no_replication_factor_prevents_healing() {
         let schemes = Schemes {
             factors: [3, n].into(),
             replicas_max: n,
-            records_sole_holders: true,
+            is_upgraded: true,
             codes: BTreeSet::new(),
         };
         assert_eq!(hold(&Situation { schemes, ..situation(&layout, &[1]) }), None, "n={n}");

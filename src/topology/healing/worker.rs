@@ -216,7 +216,7 @@ impl Topology {
         let codes = buckets.iter().flat_map(|bucket| bucket.settings.codes.iter().copied());
         Schemes {
             factors: self.replication_factors(),
-            records_sole_holders: self.is_upgraded(),
+            is_upgraded: self.is_upgraded(),
             replicas_max: buckets.iter().map(|bucket| usize::from(bucket.n)).max().unwrap_or(0),
             codes: codes.filter(|code| code.fragments() <= nodes).collect(),
         }

@@ -255,9 +255,9 @@ health_codes! {
             objects.";
     ObjectsZoneUnsafe = "OBJECTS_ZONE_UNSAFE", Warning,
         meaning: "Some stored objects use an erasure code that would not survive the loss of a zone.",
-        action: "Resolve `CLASS_ZONE_UNSAFE`, `CLASSES_DIFFER` and `REPAIR_PAUSED` if they are \
-            reported. The objects are then re-encoded automatically; `quorate transfers` shows the \
-            progress.";
+        action: "Resolve `NODE_OUT`, `CLASS_ZONE_UNSAFE`, `CLASSES_DIFFER` and `REPAIR_PAUSED` if \
+            they are reported. The objects are then re-encoded automatically; `quorate transfers` \
+            shows the progress.";
     OidcIssuerUnreachable = "OIDC_ISSUER_UNREACHABLE", Warning,
         meaning: "A node cannot load the discovery document or the signing keys of an OpenID Connect \
             issuer. The node uses the keys that it has for 24 hours, and existing credentials keep \

@@ -196,7 +196,7 @@ impl Node {
         }
         let faults = self.catalog.class_faults();
         let obstacle = faults.iter().find(|fault| !matches!(fault, ClassFault::TooWide { .. }));
-        let next = match obstacle {
+        let mut next = match obstacle {
             Some(fault) => fault.remedy(),
             None if self.repair.progress().paused => {
                 "run 'quorate repair resume', because pausing repair also pauses re-encoding"
@@ -206,6 +206,9 @@ impl Node {
                  'quorate transfers' shows the progress"
                 .to_owned(),
         };
+        if self.coordinator.layout().is_ok_and(|layout| !layout.course().healing.out.is_empty()) {
+            next = format!("start, replace or remove the members that are out; then {next}");
+        }
         let summary = format!(
             "{} would not survive the loss of a zone, because one zone holds too many fragments",
             counted(objects, "erasure-coded object")
