@@ -15,6 +15,7 @@ use super::gc::queue_garbage;
 use super::jobs::JobIndex;
 use super::key_generation::KeyFences;
 use super::lost_writes::LostWrites;
+use super::objects::queue_sloppy_body;
 use super::outbox_state::OutboxState;
 use super::pack::NOTES_PREFIX;
 use super::reencode_backlog::ReencodeBacklog;
@@ -25,6 +26,7 @@ use super::rows::{ObjectRow, UploadKind, UploadRow};
 /// writes, indexes pending changes, and rejects new references to a key generation that is being retired.
 pub struct CatalogWriteHook {
     context: Arc<NodeContext>,
+    registry: Arc<RegistryCache>,
     pub(super) lost_writes: Arc<LostWrites>,
     pub(super) key_fences: Arc<KeyFences>,
     pub(super) backlog: Arc<ReencodeBacklog>,
@@ -37,9 +39,10 @@ impl CatalogWriteHook {
     /// bucket.
     #[must_use]
     pub fn new(rows: Rows, context: Arc<NodeContext>, local: Arc<RegistryCache>) -> Arc<Self> {
-        let lost_writes = LostWrites::new(rows, Arc::clone(&context), local);
+        let lost_writes = LostWrites::new(rows, Arc::clone(&context), Arc::clone(&local));
         Arc::new(Self {
             context,
+            registry: local,
             lost_writes,
             key_fences: Arc::default(),
             backlog: Arc::default(),
@@ -93,6 +96,7 @@ impl WriteHook for CatalogWriteHook {
             let incoming = decode_format::<ObjectRow>(change.incoming)?;
             if let Some(object) = &incoming.object {
                 self.backlog.record_body(&change.row.routing, &object.body);
+                queue_sloppy_body(&self.context, &self.registry, change, &object.body, batch);
             }
             self.lost_writes.record_conflict(change, incoming, batch)?;
         } else if change.row.table == TableId::Uploads

@@ -266,6 +266,16 @@ impl RegistryCache {
         (cached.row.state != BucketState::Deleted).then(|| Arc::clone(&cached.record))
     }
 
+    /// Returns whether the bucket is known to have no write that fewer than a majority of its
+    /// replicas acknowledged.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn has_only_majority_writes(&self, id: BucketId) -> bool {
+        let tables = self.tables.read();
+        let cached = tables.names.get(&id).and_then(|name| tables.buckets.get(name));
+        cached.is_some_and(|it| it.row.id == id && !it.row.may_be_under_replicated())
+    }
+
     pub(super) fn buckets(&self) -> Vec<Arc<BucketRecord>> {
         self.tables
             .read()

@@ -4,13 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_admin::object_health::{Evidence, Tally};
 use quorate_base::types::ByteCount;
 use quorate_blob::BlobRepairSettings;
-use quorate_cluster::tables::{Level, ReplicaSet};
+use quorate_catalog::{NewObject, WriteCondition};
+use quorate_cluster::tables::{Level, ReplicaSet, RowKey, RowWrite, TableId, WritePurpose};
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId, routing_of};
+use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::costs::Costs;
+use quorate_store::Family;
 
 use super::{TestCluster, cost_of, key, options, run};
 
@@ -36,9 +40,18 @@ fn work(costs: &Costs) -> u64 {
 
 #[test]
 fn a_reboot_examines_only_what_the_node_missed() {
+    assert_reboot_is_flat(Level::Strong);
+}
+
+#[test]
+fn a_reboot_does_not_search_a_quorum_bucket() {
+    assert_reboot_is_flat(Level::Quorum);
+}
+
+fn assert_reboot_is_flat(level: Level) {
     let [small, large] = [40, 400].map(|objects| {
         run(options(), async |harness| {
-            let bucket = harness.bucket("stored", Level::Strong).await;
+            let bucket = harness.bucket("stored", level).await;
             harness.put(&bucket, 0..objects, EXTENT_BYTES).await;
             harness.sleep(30).await;
             let costs = cost_of(async {
@@ -110,5 +123,61 @@ fn unreadable_data_is_found_without_a_request_although_all_metadata_has_a_quorum
         assert!(search.of("object health").rows_read > 100, "no search ran: {search:?}");
         let found = tally(harness).await;
         assert_eq!((found.degraded, found.unreadable(), found.lost()), (399, 1, 0));
+    });
+}
+
+/// Writes an object whose body reaches only node 2, and crashes that node.
+async fn strand_body(harness: &TestCluster, bucket: &BucketRecord, number: u32) {
+    let (nodes, network) = (harness.cluster.founders(), harness.cluster.world().network());
+    let links =
+        [(0, 2), (1, 2), (2, 0), (2, 1)].map(|(from, to): (usize, usize)| (nodes[from], nodes[to]));
+    links.into_iter().for_each(|(from, to)| network.cut(from, to));
+    harness.sleep(12).await;
+    let lowered = BucketRecord { level: Level::Eventual, ..BucketRecord::clone(bucket) };
+    let (catalog, mut body) =
+        (harness.node(2).catalog.clone(), ReadyBody::new(vec![7; EXTENT_BYTES]));
+    let (name, object) = (key(number), NewObject::default());
+    let put = catalog.put_object(&lowered, key(number), object, WriteCondition::Always, &mut body);
+    Box::pin(put).await.unwrap();
+    let mut rows = harness.cluster.rows(nodes[2]).into_iter();
+    let found =
+        rows.find(|((family, it), _)| *family == Family::Objects && it.ends_with(name.as_bytes()));
+    harness.crash(2);
+    harness.sleep(10).await;
+    links.into_iter().for_each(|(from, to)| network.heal(from, to));
+
+    // Only the record reaches the other replicas. It follows a one-byte flags field.
+    let ((_, stored), value) = found.unwrap();
+    let row = &RowKey::parse(TableId::Objects, &stored.slice(4..)).unwrap();
+    let (record, inline) = (&value.slice(1..), &Bytes::new());
+    for node in [harness.node(0), harness.node(1)] {
+        let (partition, purpose) =
+            (row.partition(&node.coordinator.layout().unwrap()), WritePurpose::Repair);
+        let write = RowWrite { row, partition, n: 3, purpose, record, inline, epoch: None };
+        Box::pin(node.coordinator.replica().write(write)).await.unwrap();
+    }
+}
+
+#[test]
+fn a_write_below_the_level_of_its_bucket_is_unreadable_in_a_tolerable_outage() {
+    run(options(), async |harness| {
+        let bucket = harness.bucket("lowered", Level::Quorum).await;
+        let bucket = BucketRecord { index_shards: 1, ..BucketRecord::clone(&bucket) };
+        // The shard has more objects than a status request examines.
+        harness.put(&bucket, 0..510, 1).await;
+        harness.sleep(20).await;
+
+        Box::pin(strand_body(harness, &bucket, 1_000)).await;
+        harness.sleep(40).await;
+        let outage = tally(harness).await;
+        assert_eq!((outage.unreadable(), outage.lost()), (1, 0), "{outage:?}");
+
+        harness.start(2).await;
+        harness.sleep(90).await;
+        assert_eq!(tally(harness).await, Tally { examined: 511, ..Tally::default() });
+        for node in harness.cluster.founders() {
+            let mut keys = harness.cluster.rows(node).into_keys();
+            assert_eq!(keys.find(|(_, it)| it.starts_with(b"health/sloppy/")), None);
+        }
     });
 }

@@ -1,7 +1,8 @@
 //! The effect of an outage on the data of a bucket, derived from the layout without reading a row.
 //!
 //! An acknowledged extent is stored on at least a write quorum. It is therefore readable as long as
-//! no partition has more impaired nodes than that quorum can spare.
+//! no partition has more impaired nodes than that quorum can spare. The exception is a write below
+//! the current level of its bucket, which [`super::sloppy`] covers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

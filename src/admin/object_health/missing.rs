@@ -32,7 +32,8 @@ pub(super) struct MissingReports(BTreeMap<NodeId, (Monotonic, Vec<ObjectName>)>)
 
 impl MissingReports {
     pub(super) fn insert(&mut self, node: NodeId, mut objects: Vec<ObjectName>, now: Monotonic) {
-        objects.truncate(REPORTED_MAX);
+        // A report combines the fetch queue with up to two passes over the sloppy writes.
+        objects.truncate(3 * REPORTED_MAX);
         self.0.insert(node, (now, objects));
     }
 

@@ -4,7 +4,7 @@
 //! preference list. That node uses stored totals (`count`), and examines the objects that the fetch
 //! queues name (`missing`). It reads all objects only if an outage exceeds what their write quorum
 //! can spare (`exposure`), if data may have been destroyed (`search_duty`), and in the paced
-//! `verification`.
+//! `verification`. The writes of sloppy buckets are checked individually (`sloppy`).
 //!
 //! `quorate status` gathers the counts of all nodes, together with their records of shards that
 //! lost all replicas.
@@ -31,6 +31,7 @@ mod monitor;
 mod range_tally;
 mod scanner;
 mod search_duty;
+mod sloppy;
 mod tally;
 mod verification;
 

@@ -24,6 +24,7 @@ use super::missing::REPORTED_MAX;
 use super::monitor::{Evidence, ObjectMonitor, SCAN_WAIT};
 use super::range_tally::RangeTally;
 use super::search_duty::{DUTY_FACT, SearchDuties};
+use super::sloppy::{PAGE_PAUSE, SloppyWrites};
 use super::tally::Tally;
 use super::verification::{Verification, VerificationCursor};
 
@@ -241,6 +242,7 @@ pub(super) struct Scanner {
     /// The segments that every count searches until their data is complete.
     pub(super) suspects: BTreeSet<ShardSegment>,
     verification: Verification,
+    sloppy: SloppyWrites,
     /// The earliest time at which the fetch queue is read again.
     next_tick: Monotonic,
     /// The gossip facts that were last published.
@@ -268,6 +270,8 @@ impl Scanner {
         if is_ready && is_tick {
             Box::pin(self.verify(&assignment)).await;
         }
+        let has_more = is_ready && Box::pin(self.sloppy.step(&self.monitor.catalog)).await;
+        let next = if has_more { next.within(PAGE_PAUSE) } else { next };
         let stored = self.store_state().await;
         next.with_error_of(&self.forward_losses(assignment.layout()).await.and(stored))
     }
@@ -314,6 +318,7 @@ impl Scanner {
         });
         if causes != self.conditions.causes {
             self.searched.clear();
+            self.sloppy.expedite();
         }
         let is_search_owed = self.durable.duties.is_search_owed()
             || peers.iter().any(|peer| is_set(peer, UNFETCHABLE_FACT));
@@ -324,7 +329,7 @@ impl Scanner {
         let monitor = Arc::clone(&self.monitor);
         let started = monitor.clock().monotonic();
         let queued = monitor.catalog.blobs().prober().queued_objects(REPORTED_MAX).await;
-        let (objects, is_complete) = queued.unwrap_or_else(|error| {
+        let (mut objects, is_complete) = queued.unwrap_or_else(|error| {
             log::debug!(%error, "failed to read the fetch queue");
             (BTreeSet::new(), false)
         });
@@ -333,6 +338,7 @@ impl Scanner {
         let pause = monitor.clock().monotonic().since(started).saturating_mul(factor);
         self.next_tick = deadline_in(monitor.clock(), pause.clamp(TICK, QUEUE_PAUSE_MAX));
         self.publish(BACKLOG_FACT, if is_complete { "" } else { "yes" });
+        objects.extend(self.sloppy.unreadable());
         monitor.report_missing(assignment, objects).await;
     }
 
@@ -472,6 +478,7 @@ impl ObjectMonitor {
             searched,
             suspects,
             verification,
+            sloppy: SloppyWrites::default(),
             next_tick: self.clock().monotonic(),
             published,
             lost: 0,

@@ -4,6 +4,8 @@
 //! of a single replica and writes nothing. That replica may be stale and reference freed data, so
 //! an object is reported as unreadable only after a quorum read confirms its metadata.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use futures_util::future::join_all;
 
@@ -189,6 +191,16 @@ struct Inspected {
 }
 
 impl Inspected {
+    /// Drops the extents that are complete, or that may still be on their way to a replica.
+    fn retain_extents_at_risk(&mut self, now: u64) {
+        let is_new = now.abs_diff(self.stored.written.millis()) < WRITE_GRACE_MILLIS;
+        self.extents.retain(|(_, health)| match health.availability {
+            Availability::Complete => false,
+            Availability::Degraded => !(is_new && health.has_missing_bytes),
+            Availability::Unreadable | Availability::Lost => true,
+        });
+    }
+
     fn is_readable(&self) -> bool {
         self.extents.iter().all(|(_, health)| health.availability < Availability::Unreadable)
     }
@@ -275,6 +287,30 @@ impl Catalog {
         Ok(self.metadata_health(bucket, &segment.routing, &segment.start)?.availability)
     }
 
+    /// Returns those of `records` whose data is unreadable or is not on a majority of its replicas,
+    /// each with whether the data is readable.
+    pub(super) async fn bodies_below_majority(
+        &self,
+        bucket: &BucketRecord,
+        records: Vec<(RowKey, Bytes)>,
+    ) -> Result<BTreeMap<RowKey, bool>, CatalogError> {
+        let mut stored = Vec::with_capacity(records.len());
+        for (row, record) in records {
+            stored.extend(StoredVersion::decode(row, &record)?);
+        }
+        let mut found = BTreeMap::new();
+        for version in self.probe_versions(bucket, stored).await? {
+            // No consistency level lowers the write quorum of fragments.
+            let mut replicated = version.extents.iter().filter(|(it, _)| it.extent.code.is_none());
+            let has_majority = replicated.all(|(_, it)| it.available > it.wanted / 2);
+            let is_readable = version.is_readable();
+            if !has_majority || !is_readable {
+                found.insert(version.stored.row, is_readable);
+            }
+        }
+        Ok(found)
+    }
+
     /// Checks one page. The page has no next position if the segment ends in the cursor's table.
     async fn inspect_page(
         &self,
@@ -290,7 +326,9 @@ impl Catalog {
         }
         let (stored, next) = self.list_one_replica(bucket, segment, cursor, bounds).await?;
         let mut page = InspectedPage { examined: stored.len() as u64, next, ..<_>::default() };
-        let inspected = self.probe_versions(bucket, stored).await?;
+        let mut inspected = self.probe_versions(bucket, stored).await?;
+        let now = self.coordinator.context().time_of_day().0;
+        inspected.iter_mut().for_each(|version| version.retain_extents_at_risk(now));
         let layout = self.coordinator.layout().map_err(CatalogError::from)?;
         for version in self.without_stale(bucket, inspected).await {
             let health = version.weakest_part(metadata);
@@ -374,7 +412,6 @@ impl Catalog {
         let routed: Vec<Vec<RoutedExtent>> = stored.iter().map(StoredVersion::extents).collect();
         let mut health =
             self.blobs.prober().extent_health(&routed.concat(), n, level).await?.into_iter();
-        let now = self.coordinator.context().time_of_day().0;
         let mut all = Vec::with_capacity(stored.len());
         for (stored, routed) in stored.into_iter().zip(routed) {
             let extents = routed.into_iter().zip(health.by_ref()).collect();
@@ -387,12 +424,6 @@ impl Catalog {
                 let health = self.blobs.prober().extent_health(&listed, n, level).await?;
                 version.extents.extend(listed.into_iter().zip(health));
             }
-            let is_new = now.abs_diff(version.stored.written.millis()) < WRITE_GRACE_MILLIS;
-            version.extents.retain(|(_, health)| match health.availability {
-                Availability::Complete => false,
-                Availability::Degraded => !(is_new && health.has_missing_bytes),
-                Availability::Unreadable | Availability::Lost => true,
-            });
             all.push(version);
         }
         Ok(all)

@@ -15,6 +15,7 @@ mod location;
 mod placement;
 mod put;
 mod settings;
+mod sloppy_bodies;
 mod transition;
 
 pub use append::{AppendError, AppendTarget};
@@ -33,3 +34,4 @@ pub(super) use body_swap::BodySwap;
 #[cfg(test)]
 pub(super) use get::decode_manifest;
 pub(super) use get::load_manifest;
+pub(super) use sloppy_bodies::queue_sloppy_body;
