@@ -72,6 +72,17 @@ impl Probe {
         ExtentHealth::of(self.extent.code, self.replicas.len(), &states)
     }
 
+    /// Returns the health if those of `holders` that were not queried may store the extent. They are
+    /// not replicas, so the bytes still count as missing.
+    fn health_with(&self, holders: &BTreeSet<NodeId>) -> ExtentHealth {
+        let unknown = holders.iter().filter(|node| !self.states.contains_key(*node));
+        let states: Vec<LocalState> =
+            self.states.values().copied().chain(unknown.map(|_| LocalState::Unknown)).collect();
+        let availability =
+            ExtentHealth::of(self.extent.code, self.replicas.len(), &states).availability;
+        ExtentHealth { availability, ..self.health() }
+    }
+
     /// Returns whether nodes other than the current replicas could change the result.
     fn needs_second_pass(&self) -> bool {
         match self.health().availability {
@@ -105,6 +116,35 @@ impl ExtentProber {
         n: usize,
         level: Level,
     ) -> Result<Vec<ExtentHealth>, BlobError> {
+        Ok(self.probe_all(extents, n, level).await?.iter().map(Probe::health).collect())
+    }
+
+    /// Works like [`ExtentProber::extent_health`], but reports an extent as unreadable instead of
+    /// lost if the members that are written off could bring it back. Handoffs must not use this,
+    /// because they would wait for those members.
+    ///
+    /// # Errors
+    /// Returns an error if the cluster is not initialized.
+    #[doc(hidden)]
+    pub async fn reported_health(
+        &self,
+        extents: &[RoutedExtent],
+        n: usize,
+        level: Level,
+    ) -> Result<Vec<ExtentHealth>, BlobError> {
+        let probes = self.probe_all(extents, n, level).await?;
+        let layout = self.context.coordinator.layout()?;
+        // The layout does not record the former partitions of a member that is written off.
+        let may_return = &layout.absences().written_off - &layout.course().lost;
+        Ok(probes.iter().map(|probe| probe.health_with(&may_return)).collect())
+    }
+
+    async fn probe_all(
+        &self,
+        extents: &[RoutedExtent],
+        n: usize,
+        level: Level,
+    ) -> Result<Vec<Probe>, BlobError> {
         let layout = self.context.coordinator.layout()?;
         let probes = extents.iter().map(|extent| self.new_probe(&layout, extent, n, level));
         let mut probes = probes.collect::<Result<Vec<Probe>, BlobError>>()?;
@@ -113,7 +153,7 @@ impl ExtentProber {
         pending.retain(|probe| probe.needs_second_pass());
         self.query_nodes(&layout, &mut pending, |probe| &probe.others).await;
         self.query_nodes(&layout, &mut pending, |probe| &probe.replicas).await;
-        Ok(probes.iter().map(Probe::health).collect())
+        Ok(probes)
     }
 
     /// Returns the part of an extent that each of its replicas stores. `routing` is the extent's

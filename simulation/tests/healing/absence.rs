@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::TryStreamExt;
+use quorate_base::types::ExtentId;
+use quorate_blob::{Availability, ExtentRef, RoutedExtent};
 use quorate_catalog::{CatalogError, DeletionRequest, ListObjects, NewObject, WriteCondition};
 use quorate_cluster::tables::{Level, OperatorCommand};
 use quorate_registry::{CreateBucket, OwnerId};
@@ -51,6 +54,16 @@ impl TestCluster {
             let (catalog, request) = (self.node(1).catalog.clone(), DeletionRequest::default());
             catalog.delete_object(&self.named(name), &key(number), request).await.unwrap();
         }
+    }
+
+    /// Returns what object health reports for an extent that no running node stores.
+    async fn state_of_missing_extent(&self) -> Availability {
+        let extent = ExtentRef { id: ExtentId::from_bytes([9; 16]), length: 1, code: None };
+        let extents = [RoutedExtent { extent, routing: Bytes::from_static(&[9; 16]) }];
+        let node = self.node(1);
+        let health = node.blobs.prober().reported_health(&extents, 3, Level::Strong).await.unwrap();
+        assert!(health[0].has_missing_bytes);
+        health[0].availability
     }
 
     async fn extents(&self, number: u8) -> usize {
@@ -183,7 +196,9 @@ fn space_returns_after_the_write_off_and_the_member_resurrects_nothing() {
         assert!(harness.member(4).explanation.unwrap().contains("written off"));
 
         assert!(harness.records(4) > 2, "the member has no outdated rows");
+        assert_eq!(harness.state_of_missing_extent().await, Availability::Unreadable);
         harness.take_back(4).await;
+        assert_eq!(harness.state_of_missing_extent().await, Availability::Lost);
         harness.assert_readable(0..2).await;
         let rows = (1..=4).flat_map(|it| harness.cluster.rows(id(it)).into_keys());
         let records: BTreeSet<_> = rows.filter(|(family, _)| *family == Family::Objects).collect();

@@ -411,7 +411,7 @@ impl Catalog {
         let (n, level) = (usize::from(bucket.n), bucket.level);
         let routed: Vec<Vec<RoutedExtent>> = stored.iter().map(StoredVersion::extents).collect();
         let mut health =
-            self.blobs.prober().extent_health(&routed.concat(), n, level).await?.into_iter();
+            self.blobs.prober().reported_health(&routed.concat(), n, level).await?.into_iter();
         let mut all = Vec::with_capacity(stored.len());
         for (stored, routed) in stored.into_iter().zip(routed) {
             let extents = routed.into_iter().zip(health.by_ref()).collect();
@@ -421,7 +421,7 @@ impl Catalog {
             {
                 let listed = load_manifest(&self.blobs, list, n).await?;
                 let listed: Vec<RoutedExtent> = listed.iter().map(by_id).collect();
-                let health = self.blobs.prober().extent_health(&listed, n, level).await?;
+                let health = self.blobs.prober().reported_health(&listed, n, level).await?;
                 version.extents.extend(listed.into_iter().zip(health));
             }
             all.push(version);
