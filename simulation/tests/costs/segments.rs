@@ -125,3 +125,24 @@ fn restarts_neither_repeat_nor_hasten_the_scrub() {
         assert!((first + second).abs_diff(bytes) < bytes / 20, "{first} + {second} of {bytes}");
     });
 }
+
+#[test]
+fn row_scrub_resumes_after_a_restart_and_is_not_repeated() {
+    let mut options = ClusterOptions { nodes: 1, partitions: 64, ..options() };
+    options.upkeep.scrub_interval = Duration::from_secs(320);
+    run(options, async |harness| {
+        // The first scrub starts after 20 seconds, and reads 256 empty pages in 5 seconds.
+        while cost_of(harness.sleep(1)).await.of("row scrubber").index_seeks < 2 {}
+        harness.sleep(2).await;
+
+        for expected in [32..200_u64, 0..4] {
+            let restart = cost_of(async {
+                harness.crash(0);
+                harness.start(0).await;
+                harness.sleep(30).await;
+            });
+            let pages = restart.await.of("row scrubber").index_seeks;
+            assert!(expected.contains(&pages), "{pages} pages instead of {expected:?}");
+        }
+    });
+}

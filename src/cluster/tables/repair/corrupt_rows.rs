@@ -40,6 +40,7 @@ use quorate_base::ring::Partition;
 use quorate_base::types::NodeId;
 use quorate_store::{Family, KeyRange, MetaStore, Visit, next_prefix};
 
+use super::scrub_progress::ScrubProgress;
 use crate::tables::paxos::Coordinator;
 
 static REPAIRED_ROWS: std::sync::LazyLock<prometheus::IntCounterVec> = std::sync::LazyLock::new(
@@ -75,14 +76,16 @@ const SCRUBBED_TABLES: [(TableId, Family, ReadDetail); 4] = [
     (TableId::Registers, Family::Registers, ReadDetail::Record),
 ];
 
-/// The scrub interval divided by this number is the delay before the first scrub. The first scrub
-/// runs early because many nodes restart before a full interval has elapsed.
+/// The scrub interval divided by this number is the delay before a node's first scrub.
 const FIRST_SCRUB_DIVISOR: u32 = 16;
 
 /// The number of rows per scrub page. The scrubber sleeps for at least `PAGE_PAUSE` after each
 /// page.
 const PAGE_ROWS: usize = 256;
 const PAGE_PAUSE: Duration = Duration::from_millis(20);
+
+/// The number of pages after which the scrubber stores its progress.
+const CHECKPOINT_PAGES: u64 = 64;
 
 /// The outcome of an attempt to repair a row.
 enum RepairOutcome {
@@ -231,57 +234,83 @@ impl Coordinator {
         self.replica.write(write).await.map(drop)
     }
 
-    /// Returns the worker that scrubs this node's small objects, object versions and KV values. It
-    /// first runs one sixteenth of `interval` after startup, and then once per `interval`.
+    /// Returns the worker that scrubs this node's small objects, object versions and KV values, with
+    /// a pause of `interval` between two scrubs.
     fn row_scrubber(&self, interval: Duration) -> Worker {
-        let step: Step<(Self, Duration)> = |(coordinator, interval)| {
-            async move {
-                let result = coordinator.scrub_rows().await;
-                if let Err(error) = &result {
-                    log::error!(%error, "row scrub failed");
-                }
-                Some(NextStep::after(*interval).with_error_of(&result))
-            }
-            .boxed()
-        };
-        let first = NextStep::after(interval / FIRST_SCRUB_DIVISOR);
-        Worker::new("row scrubber", first, (self.clone(), interval), step)
+        let step: Step<(Self, Duration, Option<ScrubProgress>)> =
+            |(coordinator, interval, progress)| {
+                coordinator.scrub_step(*interval, progress).map(Some).boxed()
+            };
+        Worker::new("row scrubber", NextStep::now(), (self.clone(), interval, None), step)
     }
 
-    async fn scrub_rows(&self) -> Result<(), ReplicationError> {
+    /// Loads the progress in the first step, and finishes a scrub in each later step.
+    async fn scrub_step(
+        &self,
+        interval: Duration,
+        progress: &mut Option<ScrubProgress>,
+    ) -> NextStep {
+        let (rows, clock) = (self.replica.rows(), &self.context.clock);
+        let mut delay = interval / FIRST_SCRUB_DIVISOR;
+        let mut result: Result<(), ReplicationError> = Ok(());
+        if let Some(from) = progress.take() {
+            (delay, result) = (interval, self.scrub_rows(from).await);
+        } else if let Some(stored) = ScrubProgress::load(rows).await {
+            // A longer delay comes from a clock that was ahead, or from an earlier setting.
+            let remaining = stored.delay(clock.wall());
+            if remaining <= interval {
+                *progress = Some(stored);
+                return NextStep::after(remaining);
+            }
+        }
+        if let Err(error) = &result {
+            log::error!(%error, "row scrub failed");
+        }
+        let next = ScrubProgress::starting_in(delay, clock.wall());
+        next.store(rows).await;
+        *progress = Some(next);
+        NextStep::after(delay).with_error_of(&result)
+    }
+
+    async fn scrub_rows(&self, from: ScrubProgress) -> Result<(), ReplicationError> {
         // A node without a layout has no rows.
         let Ok(layout) = self.layout() else { return Ok(()) };
+        let (mut at, mut pages) = (ScrubProgress { due: 0, ..from }, 0_u64);
         // The scrub visits stored keys, so it goes by home and ignores splits.
-        for partition in layout.partitions().iter() {
-            for (table, family, want) in SCRUBBED_TABLES {
-                self.scrub_partition(partition, table, family, want).await?;
+        while at.home < layout.partitions().get() {
+            let Some(&table) = SCRUBBED_TABLES.get(usize::from(at.table)) else {
+                (at.home, at.table) = (at.home + 1, 0);
+                continue;
+            };
+            let next = self.scrub_page(Partition(at.home), table, &at.key).await?;
+            at.table += u8::from(next.is_none());
+            at.key = Bytes::from(next.unwrap_or_default());
+            pages += 1;
+            if pages.is_multiple_of(CHECKPOINT_PAGES) {
+                at.store(self.replica.rows()).await;
             }
         }
         Ok(())
     }
 
-    async fn scrub_partition(
+    /// Verifies the page that starts at the stored key `from`, and returns the start of the next one.
+    async fn scrub_page(
         &self,
         partition: Partition,
-        table: TableId,
-        family: Family,
-        want: ReadDetail,
-    ) -> Result<(), ReplicationError> {
-        let mut from = Some(partition.to_be_bytes().to_vec());
-        while let Some(start) = from {
-            let scan = move |meta: &dyn MetaStore| {
-                Ok(read_key_page(meta, table, family, partition, start))
-            };
-            let (rows, next) = self.replica.rows().scan_with(scan).await?;
-            for row in rows {
-                // The read itself queues a corrupt row for repair.
-                let _read = self.replica.fetch_verified(&row, partition, want).await;
-            }
-            from = next;
-            let backpressure = Duration::from_millis(u64::from(self.replica.pause_millis()));
-            self.context.clock.sleep(backpressure.max(PAGE_PAUSE)).await;
+        (table, family, want): (TableId, Family, ReadDetail),
+        from: &[u8],
+    ) -> Result<Option<Vec<u8>>, ReplicationError> {
+        let start = partition.to_be_bytes().to_vec().max(from.to_vec());
+        let scan =
+            move |meta: &dyn MetaStore| Ok(read_key_page(meta, table, family, partition, start));
+        let (rows, next) = self.replica.rows().scan_with(scan).await?;
+        for row in rows {
+            // The read itself queues a corrupt row for repair.
+            let _read = self.replica.fetch_verified(&row, partition, want).await;
         }
-        Ok(())
+        let backpressure = Duration::from_millis(u64::from(self.replica.pause_millis()));
+        self.context.clock.sleep(backpressure.max(PAGE_PAUSE)).await;
+        Ok(next)
     }
 }
 

@@ -5,3 +5,4 @@ pub(super) mod anti_entropy;
 mod contested;
 mod corrupt_rows;
 pub(super) mod hints;
+mod scrub_progress;
