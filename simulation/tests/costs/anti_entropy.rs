@@ -1,6 +1,7 @@
 //! The cost of anti-entropy and purging, and their results if an index is missing or wrong.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,11 +9,13 @@ use futures_util::future::{join_all, select};
 use quorate_base::codec::murmur128;
 use quorate_base::ring::Partition;
 use quorate_base::types::ByteCount;
+use quorate_catalog::{CatalogError, ObjectSettingsChange};
 use quorate_cluster::tables::{Level, OperatorCommand, RepairSettings, RowKey, TableId};
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::costs::Costs;
 use quorate_store::{Batch, Family};
+use quorate_topology::DangerPolicy;
 
 use super::{TestCluster, assert_flat, cost_of, options, run};
 
@@ -367,5 +370,67 @@ fn periodic_check_resumes_at_its_cursor_and_corrects_the_index() {
         for (key, time) in &right {
             assert_eq!(&found[key], if key.starts_with(prefix) { time } else { &never });
         }
+    });
+}
+
+#[test]
+fn indexes_remain_valid_after_the_ring_doubles() {
+    run(options(), async |harness| {
+        let bucket = harness.bucket("doubled", Level::Strict).await;
+        harness.put(&bucket, 0..120, 1).await;
+        harness.delete(&bucket, 100..120).await;
+        let node = harness.node(0);
+        Box::pin(node.topology.stage_doubling()).await.unwrap();
+        Box::pin(node.topology.commit(DangerPolicy::Refused)).await.unwrap();
+        for prefix in [JOURNAL, TOMBSTONES] {
+            assert!(!stored(harness, 0, Family::Local, prefix).is_empty());
+        }
+        harness.cluster.settle(Duration::from_secs(300)).await.unwrap();
+        harness.sleep(100).await;
+        assert_eq!(node.coordinator.layout().unwrap().ring_size().get(), 16);
+        assert_replicas_hold(harness, 100, "tombstones from before the doubling remain");
+
+        let scans_before = scans(harness);
+        harness.crash(2);
+        harness.put(&bucket, 0..16, 2).await;
+        harness.delete(&bucket, 90..100).await;
+        // Until the writes to the node have timed out, they would still reach it.
+        harness.sleep(60).await;
+        harness.start(2).await;
+        harness.sleep(120).await;
+        assert_replicas_hold(harness, 90, "the rebooted replica is behind, or tombstones remain");
+        assert_eq!(scans(harness), scans_before);
+        for prefix in [JOURNAL, TOMBSTONES] {
+            assert_eq!(stored(harness, 0, Family::Local, prefix), Rows::new());
+        }
+    });
+}
+
+#[test]
+fn periodic_check_purges_the_promises_of_an_older_release() {
+    const PROMISES: &[u8] = b"promise|\x01";
+    run(options(), async |harness| {
+        let bucket = harness.bucket("promised", Level::Strong).await;
+        let keep: ObjectSettingsChange = Arc::new(|settings| Ok(settings.clone()));
+        let (catalog, name) = (harness.node(0).catalog.clone(), super::key(0));
+        let rejected = Box::pin(catalog.replace_headers(&bucket, &name, Vec::new(), keep)).await;
+        assert!(matches!(rejected, Err(CatalogError::NoSuchKey)), "{rejected:?}");
+        harness.sleep(1).await;
+        let entry = stored(harness, 0, Family::Local, PROMISES).into_keys().next().unwrap();
+        let home = entry.slice(PROMISES.len()..PROMISES.len() + 4);
+        let prefix = [&home[..], &[1]].concat();
+        let votes = || [0, 1, 2].map(|index| stored(harness, index, Family::Votes, &prefix).len());
+
+        tamper(harness, 0, [(entry, None)]).await;
+        harness.sleep(120).await;
+        assert_eq!(votes(), [1, 0, 0], "a purge removes exactly the indexed promises");
+
+        // The promise's partition is next, and is overdue.
+        let cursor = Bytes::from([&home[..], &[0; 8]].concat());
+        tamper(harness, 0, [(Bytes::from_static(b"leaves|checked"), Some(cursor))]).await;
+        harness.crash(0);
+        harness.start(0).await;
+        harness.sleep(20).await;
+        assert_eq!(votes(), [0; 3]);
     });
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::types::{ByteCount, Key};
 use quorate_catalog::{CatalogLimits, DeletionRequest, GcSettings, NewObject, WriteCondition};
 use quorate_cluster::tables::Level;
@@ -15,7 +17,8 @@ use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::costs::Costs;
 use quorate_simulation::scenario::packs::keys_of_one_shard;
-use quorate_store::Disk;
+use quorate_store::{Batch, Disk, Family};
+use serde::{Deserialize, Serialize};
 
 use super::{TestCluster, cost_of, key, options, run_configured};
 
@@ -275,5 +278,55 @@ fn deleted_members_of_packs_release_their_space_and_leave_the_disks() {
         assert!(is_on_disk(harness, 32));
         harness.sleep(REPACK_AFTER).await;
         assert_eq!([0, 32, 33].map(|number| is_on_disk(harness, number)), [false, false, true]);
+    });
+}
+
+/// The stored state of a job index in which no pass is running.
+#[derive(Serialize, Deserialize)]
+struct IndexState {
+    boot: u32,
+    generation: u32,
+    small_max: u64,
+    is_complete: bool,
+    pass_started: u64,
+    position: Option<u8>,
+}
+
+#[test]
+fn periodic_verification_restores_entries_and_totals() {
+    const STATE: &[u8] = b"jobs/state";
+    super::run(options(), async |harness| {
+        let bucket = harness.bucket("data", Level::Strong).await;
+        harness.put(&bucket, 0..20, 2_000).await;
+        harness.sleep(5).await;
+        let rows = || harness.cluster.rows(harness.cluster.founders()[0]);
+        let state = || {
+            let stored = rows().remove(&(Family::Local, Bytes::from_static(STATE))).unwrap();
+            decode_message::<IndexState>(&stored).unwrap()
+        };
+        let (mut right, mut batch, generation) = (rows(), Batch::new(), state().generation);
+        right.retain(|(_, key), _| {
+            key.starts_with(b"jobs/body/") || key.starts_with(b"jobs/total/")
+        });
+        assert!(right.len() > 20, "{right:?}");
+        for (family, key) in right.keys().cloned() {
+            match family {
+                Family::Leaves => batch.add(family, key, 1 << 64),
+                _ => batch.delete(family, key),
+            }
+        }
+        let overdue = IndexState { pass_started: 0, ..state() };
+        batch.put(Family::Local, STATE, encode_message(&overdue).unwrap());
+        harness.node(0).coordinator.replica().rows().commit(batch).await.unwrap();
+
+        harness.crash(0);
+        harness.start(0).await;
+        harness.sleep(40).await;
+
+        let mut found = rows();
+        found.retain(|key, _| right.contains_key(key));
+        assert_eq!(found, right);
+        assert_eq!(state().generation, generation, "the index was rebuilt instead");
+        assert!(state().pass_started > 0);
     });
 }
