@@ -46,7 +46,7 @@ impl CatalogWriteHook {
             lost_writes,
             key_fences: Arc::default(),
             backlog: Arc::default(),
-            jobs: Arc::new(JobIndex::new(&NOTES_PREFIX)),
+            jobs: Arc::new(JobIndex::new(&NOTES_PREFIX, super::values::stored_size)),
             outbox: Arc::default(),
         })
     }

@@ -103,7 +103,7 @@ impl Topology {
     fn may_copy(&self, layout: &Layout, partition: Partition) -> bool {
         // The second join cannot start until a first replica that is out has been replaced.
         let is_replacing = || {
-            layout.preference_list(partition).owners(1).iter().all(|it| layout.course().is_out(*it))
+            ReplicaSet::of(layout, partition).owners(1).iter().all(|it| layout.course().is_out(*it))
         };
         !self.is_written_off(layout)
             && (!layout.absences().is_sole_holder(partition, self.me()) || is_replacing())

@@ -33,7 +33,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("Bucket replication", &["replication_", "target_"]),
     ("Sites", &["site_"]),
     ("HTTP listeners", &["http_"]),
-    ("Node and background workers", &["started_", "memory_", "worker_"]),
+    ("Node and background workers", &["started_", "memory_", "worker_", "job_"]),
     (
         "Membership and rebalancing",
         &["gossip_", "layout_", "partitions_", "copies_", "previous_secret_"],

@@ -80,6 +80,9 @@ impl DerivedEntry {
     }
 }
 
+/// Returns the size of the values in a key-value row, whose format belongs to a higher layer.
+pub(crate) type ValueSize = fn(TableId, &[u8]) -> Result<Option<u64>, FormatError>;
+
 /// Everything that the index derives from a record.
 #[derive(Debug, Default)]
 pub(super) struct Derived {
@@ -91,9 +94,16 @@ pub(super) struct Derived {
 }
 
 impl Derived {
-    pub(super) fn of(row: &RowKey, record: Option<&[u8]>, small_max: ByteCount) -> Self {
+    pub(super) fn of(
+        row: &RowKey,
+        record: Option<&[u8]>,
+        small_max: ByteCount,
+        value_size: ValueSize,
+    ) -> Self {
         let mut derived = Self::default();
-        if record.is_some_and(|record| derived.add_record(row, record, small_max).is_err()) {
+        if record
+            .is_some_and(|record| derived.add_record(row, record, small_max, value_size).is_err())
+        {
             derived.total = row.table.is_index().then_some((RowForm::bare(RowKind::Corrupt), 0));
         }
         derived
@@ -104,6 +114,7 @@ impl Derived {
         row: &RowKey,
         record: &[u8],
         small_max: ByteCount,
+        value_size: ValueSize,
     ) -> Result<(), FormatError> {
         match row.table {
             TableId::Objects => {
@@ -119,7 +130,7 @@ impl Derived {
             }
             TableId::Uploads => self.add_upload(row, &decode_format(record)?),
             TableId::Kv | TableId::Registers => {
-                let size = crate::values::stored_size(row.table, record)?;
+                let size = value_size(row.table, record)?;
                 self.total = size.map(|size| (RowForm::bare(RowKind::Value), size));
             }
             TableId::Extents => self.add_extent(row, decode_format(record)?),

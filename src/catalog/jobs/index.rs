@@ -21,7 +21,8 @@ use quorate_store::{Batch, Family, KeyRange, MetaStore, Operation, StoreError, V
 use super::agenda::Agenda;
 use super::cursor::RowCursor;
 use super::entries::{
-    BODIES, CHANGED_KEYS, Derived, DerivedEntry, SHARD_BYTES, UNCHECKED_MANIFESTS, key_stem,
+    BODIES, CHANGED_KEYS, Derived, DerivedEntry, SHARD_BYTES, UNCHECKED_MANIFESTS, ValueSize,
+    key_stem,
 };
 use super::form::RowForm;
 use super::indexer::IndexState;
@@ -55,6 +56,7 @@ type ChangedBodies = BTreeSet<(RowForm, [u8; SHARD_BYTES])>;
 pub(crate) struct JobIndex {
     /// The value of `store.attached_max`. The write hook exists before the catalog supplies it.
     small_max: OnceLock<ByteCount>,
+    value_size: ValueSize,
     pub(super) state: Mutex<IndexState>,
     pub(super) cells: Cells,
     /// The changes that each [`Follower`] has not collected yet.
@@ -69,9 +71,10 @@ pub(crate) struct JobIndex {
 
 impl JobIndex {
     /// Creates the index. The pack notes follow the garbage collection queue from `first_note` on.
-    pub(crate) fn new(first_note: &[u8]) -> Self {
+    pub(crate) fn new(first_note: &[u8], value_size: ValueSize) -> Self {
         Self {
             small_max: OnceLock::new(),
+            value_size,
             state: Mutex::default(),
             cells: Cells::default(),
             changed_bodies: Mutex::default(),
@@ -105,7 +108,12 @@ impl JobIndex {
     }
 
     pub(super) fn derive(&self, row: &RowKey, record: Option<&[u8]>) -> Derived {
-        Derived::of(row, record, self.small_max.get().copied().unwrap_or(ByteCount(0)))
+        Derived::of(
+            row,
+            record,
+            self.small_max.get().copied().unwrap_or(ByteCount(0)),
+            self.value_size,
+        )
     }
 
     /// Adds the index writes for a changed or removed row to `batch`, and announces the batch.

@@ -21,6 +21,7 @@ use quorate_base::env::probe;
 use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Epoch, Layout, LayoutAssignment, LayoutVersion, Partition, Reassignment};
 use quorate_base::types::NodeId;
+use quorate_cluster::tables::ReplicaSet;
 
 use crate::proposal::TopologyError;
 use crate::service::Topology;
@@ -49,7 +50,7 @@ fn second_join(
     epoch: Epoch,
 ) -> Reassignment {
     let mut state = layout.shift(partition).cloned().unwrap_or_default();
-    let list = layout.preference_list(partition);
+    let list = ReplicaSet::of(layout, partition);
     let mut before = vec![holder];
     if let Some((first, others)) = list.owners(widest).split_first()
         && !partition.is_range()
@@ -97,7 +98,7 @@ impl Topology {
             } else if let Some(source) = only_source(layout, partition)
                 && (partition.is_range() || factors.contains(&1))
                 && (is_absent(&source)
-                    || layout.preference_list(partition).owners(1).iter().all(is_absent))
+                    || ReplicaSet::of(layout, partition).owners(1).iter().all(is_absent))
                 && absences.sole_holders.insert((partition, source))
             {
                 probe::sometimes("a member that is out becomes a sole holder");

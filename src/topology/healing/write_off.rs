@@ -19,7 +19,7 @@ use std::time::Duration;
 use quorate_base::env::{log, probe};
 use quorate_base::ring::{Layout, OutMember, Partition};
 use quorate_base::types::{NodeId, counted};
-use quorate_cluster::tables::OperatorCommand;
+use quorate_cluster::tables::{OperatorCommand, ReplicaSet};
 
 use super::hold::rounded_up;
 use super::worker::CHANGES;
@@ -124,8 +124,7 @@ impl Topology {
             |node: &NodeId| inventory.nodes.contains_key(node) && !rebuilding.contains(node);
         inventory.partitions.retain(|it| {
             it.rows_missing == 0
-                && layout
-                    .preference_list(it.partition)
+                && ReplicaSet::of(layout, it.partition)
                     .owners(it.wanted.into())
                     .iter()
                     .all(has_reported)
