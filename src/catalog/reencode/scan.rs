@@ -419,7 +419,7 @@ impl Catalog {
         let health = self
             .blobs
             .prober()
-            .extent_health(&probed, usize::from(bucket.n), Level::Strict)
+            .reported_health(&probed, usize::from(bucket.n), Level::Strict)
             .await?;
         let has_moved = self.coordinator.layout()?.epoch(partition) != layout.epoch(partition);
         Ok(!has_moved && health.iter().all(|it| it.availability == Availability::Lost))
