@@ -201,7 +201,8 @@ def test_a_capacity_is_a_limit_only_where_that_is_said(new_cluster):
 
 @pytest.mark.may_skip("other file systems may not tell what they have in memory")
 def test_what_is_in_the_page_cache_is_taken_from_there_and_the_rest_from_the_disk(new_cluster):
-    (node,) = new_cluster(1).nodes
+    # The read cache would serve the repeated reads before they reach the page cache.
+    (node,) = new_cluster(1, more_config='[limits]\nread_cache = "0B"\n').nodes
     kind = subprocess.run(["stat", "-f", "-c", "%T", node.data_dir], capture_output=True, text=True)
     if kind.stdout.strip() not in ("ext2/ext3", "xfs"):
         pytest.skip("other file systems may not tell what they have in memory")
