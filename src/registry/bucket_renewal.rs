@@ -24,7 +24,7 @@ impl Registry {
             return Err(RegistryError::BucketChanging);
         }
         let renewed = BucketRow {
-            id: new_bucket_id(self.coordinator.context().entropy.next_id(), row.n),
+            id: new_bucket_id(&self.coordinator, row.n),
             epoch: row.epoch.saturating_add(1),
             former: row.predecessors_including_self(),
             ..row.clone()

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::env::deadline_in;
 use quorate_base::types::BucketId;
 use quorate_cluster::tables::{
-    Level, NodeContext, Outcome, TableId, VOTER_SYNC_AGE_MAX, Version, max_registry_staleness,
+    Coordinator, Level, Outcome, TableId, VOTER_SYNC_AGE_MAX, Version, max_registry_staleness,
 };
 
 use super::changes::RegistryRequest;
@@ -89,14 +89,14 @@ impl CreateBucket {
     }
 
     /// Builds the row for a new bucket, assuming that its name has never been used.
-    pub(super) fn row(&self, context: &NodeContext) -> BucketRow {
+    pub(super) fn row(&self, coordinator: &Coordinator) -> BucketRow {
         let locked = self.locking == ObjectLocking::On;
         BucketRow {
             version: Version::unminted(),
-            id: new_bucket_id(context.entropy.next_id(), self.n()),
+            id: new_bucket_id(coordinator, self.n()),
             name: self.name.clone(),
             owner: self.owner.clone(),
-            created: context.clock.wall(),
+            created: coordinator.context().clock.wall(),
             epoch: 1,
             n: self.n(),
             index_shards: INDEX_SHARDS,
@@ -117,6 +117,13 @@ impl Registry {
     #[doc(hidden)]
     pub fn create_private_buckets(&self) {
         self.private_buckets.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns the buckets for which this node has stored many client writes since the previous call.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn take_busy_buckets(&self) -> Vec<Arc<BucketRecord>> {
+        self.cache.take_busy().into_iter().filter_map(|id| self.cache.bucket_by_id(id)).collect()
     }
 
     /// Fills in the access settings that a request for a new bucket left open.
@@ -162,7 +169,7 @@ impl Registry {
         self.finish_pending_deletion(&params.name).await?;
         let _row_lock = self.lock_row(TableId::Buckets, params.name.as_str()).await;
         let existing = self.cache.bucket_row(params.name.as_str());
-        let mut row = params.row(self.coordinator.context());
+        let mut row = params.row(&self.coordinator);
         match &existing {
             Some(existing) if existing.state == BucketState::Deleting => {
                 return Err(RegistryError::BucketChanging);

@@ -32,6 +32,7 @@ use super::settings::policy::AccountNumber;
 use super::settings::{Quota, RateLimits};
 use super::shards::bucket_of;
 use super::site_rows::SiteIndex;
+use super::write_count::WriteCount;
 
 /// Stored row of a bucket, with the record derived from it.
 struct CachedBucket {
@@ -43,8 +44,8 @@ struct CachedBucket {
 struct Tables {
     buckets: BTreeMap<String, CachedBucket>,
     index: BucketIndex,
-    /// State and epoch of each bucket, including deleted buckets.
-    states: BTreeMap<BucketId, (BucketState, u64)>,
+    /// State, epoch and recent writes of each bucket, including deleted buckets.
+    states: BTreeMap<BucketId, (BucketState, u64, WriteCount)>,
     /// The deleted buckets that purging has not been told of, with their number of index shards.
     newly_deleted: Vec<(BucketId, u16)>,
     names: BTreeMap<BucketId, String>,
@@ -321,13 +322,20 @@ impl RegistryCache {
         std::mem::take(&mut self.tables.write().newly_deleted)
     }
 
+    /// Returns the buckets that were busy since the previous call.
+    pub(super) fn take_busy(&self) -> Vec<BucketId> {
+        let tables = self.tables.read();
+        let busy = tables.states.iter().filter(|(_, (.., writes))| writes.take_is_busy());
+        busy.map(|(id, _)| *id).collect()
+    }
+
     /// Returns whether a bucket is known to be permanently deleted.
     pub(super) fn is_deleted(&self, bucket: BucketId) -> bool {
         self.tables
             .read()
             .states
             .get(&bucket)
-            .is_some_and(|(state, _)| *state == BucketState::Deleted)
+            .is_some_and(|(state, ..)| *state == BucketState::Deleted)
     }
 
     pub(super) fn credential(&self, access_key_id: &str) -> Option<Arc<Credential>> {
@@ -465,7 +473,10 @@ fn apply_bucket(tables: &mut Tables, row: BucketRow) {
 
 impl Tables {
     fn set_state(&mut self, (bucket, shards): (BucketId, u16), state: BucketState, epoch: u64) {
-        let before = self.states.insert(bucket, (state, epoch)).map(|(state, _)| state);
+        let before = self
+            .states
+            .insert(bucket, (state, epoch, WriteCount::default()))
+            .map(|(state, ..)| state);
         if state == BucketState::Deleted && before != Some(state) {
             self.newly_deleted.push((bucket, shards));
         }
@@ -489,8 +500,8 @@ impl Tables {
         let state = bucket_of(routing).and_then(|id| Some((id, self.states.get(&id)?)));
         let (id, epoch) = match state {
             None => return ReplicationMode::Unknown,
-            Some((_, (BucketState::Deleted, _))) => return ReplicationMode::Nobody,
-            Some((id, (BucketState::Active | BucketState::Deleting, epoch))) => (id, *epoch),
+            Some((_, (BucketState::Deleted, ..))) => return ReplicationMode::Nobody,
+            Some((id, (BucketState::Active | BucketState::Deleting, epoch, _))) => (id, *epoch),
         };
         let cached = self.names.get(&id).and_then(|name| self.buckets.get(name));
         let is_strong = cached.is_some_and(|cached| cached.row.level == Level::Strong);
@@ -509,8 +520,13 @@ impl Guard for RegistryCache {
             return Ok(Verdict::Take);
         }
         let tables = self.tables.read();
-        let cached =
-            bucket_of(&incoming.row.routing).and_then(|bucket| tables.states.get(&bucket).copied());
+        let known = bucket_of(&incoming.row.routing).and_then(|bucket| tables.states.get(&bucket));
+        if let (Some((.., writes)), WritePurpose::Client { .. } | WritePurpose::Round { .. }) =
+            (known, incoming.purpose)
+        {
+            writes.increment();
+        }
+        let cached = known.map(|(state, epoch, _)| (*state, *epoch));
         let uses_paxos = || {
             let mode = tables.replication_mode(incoming.row.table, &incoming.row.routing);
             matches!(mode, ReplicationMode::Unknown | ReplicationMode::Rounds(_))

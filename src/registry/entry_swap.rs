@@ -113,15 +113,14 @@ impl Registry {
     /// Returns the row of a new bucket without an owner or settings.
     pub(super) fn blank_bucket_row(&self, name: &BucketName) -> BucketRow {
         let owner = OwnerId(String::new());
-        CreateBucket::new(name.clone(), owner, Level::Strong).row(self.coordinator.context())
+        CreateBucket::new(name.clone(), owner, Level::Strong).row(&self.coordinator)
     }
 
     async fn insert_bucket(&self, wanted: &BucketEntry) -> Result<(), RegistryError> {
         let mut params = CreateBucket::new(wanted.name.clone(), wanted.owner.clone(), wanted.level);
         params.n = Some(wanted.n);
         params.validate()?;
-        let mut row =
-            BucketRow { created: wanted.created, ..params.row(self.coordinator.context()) };
+        let mut row = BucketRow { created: wanted.created, ..params.row(&self.coordinator) };
         let existing = self.cache.bucket_row(wanted.name.as_str());
         if let Some(existing) = &existing {
             if !existing.is_tombstone() {

@@ -50,6 +50,7 @@ mod site_link;
 mod site_rows;
 mod subscriptions;
 mod targets;
+mod write_count;
 
 pub use buckets::CreateBucket;
 pub use cache::RegistryCache;

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use quorate_base::codec::murmur128;
-use quorate_base::ring::{Layout, Partition, SHARED_FACTOR, UNSHARED_PREFIX};
+use quorate_base::ring::{Layout, Partition, SharedPool};
 use quorate_base::types::{BucketId, Key};
+use quorate_cluster::tables::Coordinator;
 
 use super::records::BucketRecord;
 
@@ -19,11 +20,10 @@ pub(super) fn shard_routing(bucket: BucketId, shard: u16) -> Bytes {
     routing.into()
 }
 
-/// Turns random bytes into the ID of a bucket with replication factor `n`. The first byte keeps the
-/// bucket out of the shared ranges unless it has their replication factor.
-pub(super) fn new_bucket_id(mut random: [u8; 16], n: u8) -> BucketId {
-    random[0] = if n == SHARED_FACTOR { random[0] % UNSHARED_PREFIX } else { UNSHARED_PREFIX };
-    BucketId::from_bytes(random)
+/// Generates the ID of a bucket, in a pool whose shared ranges have the replication factor `n`.
+pub(super) fn new_bucket_id(coordinator: &Coordinator, n: u8) -> BucketId {
+    let pool = SharedPool::for_new_bucket(coordinator.layout().ok().as_deref(), n);
+    BucketId::from_bytes(pool.bucket_id(coordinator.context().entropy.next_id()))
 }
 
 /// Returns the bucket that a routing key belongs to.

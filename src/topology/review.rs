@@ -13,7 +13,7 @@ use super::loss::{UnavailableNodes, bucket_list};
 use super::plan::has_startup_facts;
 use super::proposal::TopologyError;
 use super::service::{DEFAULT_REPLICATION_FACTOR, Topology};
-use super::widening::{metadata_replicas_wanted, uses_shared_ranges};
+use super::widening::{metadata_replicas_wanted, shared_pool};
 
 /// A node is overloaded if it holds this multiple of the partitions that its capacity justifies.
 const OVERLOAD_FACTOR: f64 = 1.25;
@@ -96,7 +96,8 @@ impl Topology {
         if shared.any(|range| usize::from(range.replicas) > nodes) {
             let mut buckets = self.registry.buckets();
             buckets.retain(|it| {
-                uses_shared_ranges(layout, it) && usize::from(metadata_replicas_wanted(it)) > nodes
+                shared_pool(layout, it).is_some()
+                    && usize::from(metadata_replicas_wanted(it)) > nodes
             });
             names.extend(buckets.iter().map(|bucket| bucket.name.to_string()));
         }

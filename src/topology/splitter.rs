@@ -27,12 +27,12 @@ use quorate_base::ring::{Layout, LayoutVersion, Partition, ShardSegment};
 use quorate_base::types::{ByteCount, NodeId};
 use quorate_cluster::membership::facts::SCALING_REVISION;
 use quorate_cluster::tables::{ReplicaSet, ReplicationError};
-use quorate_registry::{bucket_of, shards};
+use quorate_registry::{Registry, bucket_of, shards};
 
 use super::proposal::TopologyError;
 use super::range_size;
 use super::service::Topology;
-use super::widening::{metadata_replicas_wanted, spare_ranges};
+use super::widening::{metadata_replicas_wanted, spare_narrow_ranges, spare_small_ranges};
 
 /// The default size at which an index shard or a range is split.
 pub const DEFAULT_SPLIT_SIZE: ByteCount = ByteCount(1 << 30);
@@ -76,7 +76,7 @@ impl Default for SplitSize {
     }
 }
 
-/// A shard segment for which this node is the first live replica.
+/// A shard segment that this node examines, usually because it is the first live replica.
 #[derive(Clone)]
 struct LedSegment {
     segment: ShardSegment,
@@ -177,6 +177,7 @@ impl Topology {
                     .push(PendingChange::DropDeletedShard { routing: shard.routing.clone() });
             }
         }
+        state.pending.extend(self.busy_plain_shards(layout));
         if split_size == 0 {
             return Ok(());
         }
@@ -188,7 +189,7 @@ impl Topology {
         let outgrown = sized.iter().filter(|(led, bytes)| {
             *bytes >= split_size / SMALL_DIVISOR && led.has_surplus_replicas(layout)
         });
-        let outgrown = outgrown.take(spare_ranges(layout));
+        let outgrown = outgrown.take(spare_narrow_ranges(layout));
         state
             .pending
             .extend(outgrown.map(|(led, _)| PendingChange::LeaveSharedRange { led: led.clone() }));
@@ -211,6 +212,24 @@ impl Topology {
         }
         state.unchanged = (state.pending.is_empty() && split_size >= EXACT_BELOW).then_some(inputs);
         Ok(())
+    }
+
+    /// Returns the changes that take busy buckets without an erasure code out of wide shared ranges,
+    /// so that their writes reach only as many replicas as they need.
+    fn busy_plain_shards(&self, layout: &Layout) -> Vec<PendingChange> {
+        let mut plain = self.registry.take_busy_buckets();
+        plain.retain(|bucket| metadata_replicas_wanted(bucket) == bucket.n);
+        let segments = plain.iter().flat_map(|bucket| {
+            shards(bucket).into_iter().map(|routing| LedSegment {
+                segment: layout.segment_of_key(&routing, b""),
+                n: bucket.n,
+                wanted: bucket.n,
+            })
+        });
+        let wide = segments.filter(|led| led.has_surplus_replicas(layout));
+        wide.take(spare_small_ranges(layout))
+            .map(|led| PendingChange::LeaveSharedRange { led })
+            .collect()
     }
 
     /// Estimates the size of each home, which costs the same with any number of buckets.
@@ -277,7 +296,7 @@ impl Topology {
     /// apply.
     async fn propose_pending(&self, pending: &mut Vec<PendingChange>) -> Result<(), TopologyError> {
         let layout = self.coordinator.layout()?;
-        pending.retain(|change| change.applies_to(&layout));
+        pending.retain(|change| change.applies_to(&layout, &self.registry));
         if pending.is_empty() {
             return Ok(());
         }
@@ -329,14 +348,21 @@ impl LedSegment {
 }
 
 impl PendingChange {
-    fn applies_to(&self, layout: &Layout) -> bool {
+    fn applies_to(&self, layout: &Layout, registry: &Registry) -> bool {
         match self {
             Self::Split { led: LedSegment { segment, .. }, .. } => {
                 let current = layout.segment_of_key(&segment.routing, &segment.start);
                 (&current.start, &current.end) == (&segment.start, &segment.end)
             }
             Self::DropDeletedShard { routing } => layout.splits().shard(routing).is_some(),
-            Self::LeaveSharedRange { led } => led.has_surplus_replicas(layout),
+            // The change may have waited for a plan while the bucket got an erasure code.
+            Self::LeaveSharedRange { led } => {
+                let bucket =
+                    bucket_of(&led.segment.routing).and_then(|id| registry.bucket_by_id(id));
+                bucket.is_some_and(|bucket| metadata_replicas_wanted(&bucket) == led.wanted)
+                    && led.has_surplus_replicas(layout)
+                    && spare_narrow_ranges(layout) > 0
+            }
         }
     }
 }

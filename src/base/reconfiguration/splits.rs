@@ -21,7 +21,7 @@ use bytes::Bytes;
 use crate::env::mutation::{Mutation, is_planted};
 use crate::ring::{
     Epoch, Layout, LayoutDraft, LayoutError, LayoutVersion, Partition, RANGES_MAX, Reassignment,
-    SHARED_FACTOR, ShardRange, SharedInterval, SplitShard, is_valid_boundary,
+    ShardRange, SharedInterval, SharedPool, SplitShard, is_valid_boundary,
 };
 use crate::types::NodeId;
 
@@ -141,20 +141,25 @@ impl<'a> SplitBuilder<'a> {
         Ok(())
     }
 
-    /// Moves the index shards of `ring`, one of [`Layout::unshared_partitions`], into a shared range
-    /// that gets `wanted` replicas. The caller must first give their own ranges to all shards in it
-    /// whose replication factor is not [`SHARED_FACTOR`].
+    /// Moves the index shards that `pool` has in `ring`, one of [`Layout::unshared_partitions`], into
+    /// a shared range that gets `wanted` replicas. The caller must first give their own ranges to
+    /// those shards whose replication factor is not the factor of the pool.
     ///
     /// # Errors
     ///
     /// Returns [`SplitError`] if the partition cannot be split now.
     #[doc(hidden)]
-    pub fn share(&mut self, ring: Partition, wanted: u8) -> Result<(), SplitError> {
-        let Some(interval) = SharedInterval::of_ring(self.layout.splits(), ring) else {
+    pub fn share(
+        &mut self,
+        ring: Partition,
+        pool: SharedPool,
+        wanted: u8,
+    ) -> Result<(), SplitError> {
+        let Some(interval) = SharedInterval::of_ring(self.layout.splits(), ring, pool) else {
             return Ok(());
         };
-        self.take_from(ring, &interval.key(), SHARED_FACTOR)?;
-        self.set_replicas(&interval.key(), SHARED_FACTOR, wanted)
+        self.take_from(ring, &interval.key(), pool.factor())?;
+        self.set_replicas(&interval.key(), pool.factor(), wanted)
     }
 
     /// Removes the ranges of a shard, so that its keys belong to the ring again. The ring partition

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::layout::Layout;
-use super::shared::{SharedInterval, UNSHARED_PREFIX, leading_bits};
+use super::shared::{SharedInterval, SharedPool};
 use super::splits::{ShardRange, ShardSegment, Splits};
 use super::token::{Partition, Token};
 
@@ -169,7 +169,7 @@ impl Layout {
             return Some(self.interval_bounds(partition.home(), start, end));
         };
         let shard = splits.shards.get(shard)?;
-        let Some(SharedInterval { home, start, end }) = SharedInterval::of_shard(shard) else {
+        let Some(SharedInterval { home, start, end, .. }) = SharedInterval::of_shard(shard) else {
             return shard.segment(range).map(PartitionBounds::Range);
         };
         let start = if start == 0 { Vec::new() } else { start.to_be_bytes().to_vec() };
@@ -177,19 +177,31 @@ impl Layout {
     }
 
     /// Works like [`Layout::bounds`] for the rows of index shards, which a ring partition leaves to
-    /// its shared range.
+    /// its shared ranges. A shared compact pool is listed by its ID prefix, like one split shard.
     #[doc(hidden)]
     #[must_use]
     pub fn index_bounds(&self, partition: Partition) -> Option<PartitionBounds> {
-        if self.ring_index(partition).is_none() {
+        if self.ring_index(partition).is_none() || self.splits().shared().is_empty() {
             return self.bounds(partition);
         }
         let (mut start, end) = self.splits().ring_bounds(partition);
-        if self.splits().shared_at(partition.home(), leading_bits(&start)).is_some() {
-            start = vec![UNSHARED_PREFIX, 0];
+        let mut shared =
+            SharedPool::all().filter(|pool| self.splits().is_shared(partition, *pool)).peekable();
+        if let Some(general) = shared.next_if_eq(&SharedPool::GENERAL) {
+            start = general.bits().end.to_be_bytes().to_vec();
         }
-        let has_keys = end.as_ref().is_none_or(|end| start < *end);
-        has_keys.then(|| self.interval_bounds(partition.home(), start, end))
+        if end.as_ref().is_some_and(|end| *end <= start) {
+            return None;
+        }
+        let mut bounds = self.interval_bounds(partition.home(), start, end);
+        if let PartitionBounds::Ring { split_shards, .. } = &mut bounds {
+            for prefix in shared.map(|pool| pool.bits().start.to_be_bytes()) {
+                split_shards.retain(|routing| !routing.starts_with(&prefix));
+                split_shards.push(Bytes::copy_from_slice(&prefix));
+            }
+            split_shards.sort();
+        }
+        Some(bounds)
     }
 
     fn interval_bounds(

@@ -62,7 +62,7 @@ pub use rebalance::{
 };
 pub use report::{LayoutReport, NodeReport, ReplicationFactorReport};
 pub(crate) use shared::SharedInterval;
-pub use shared::{SHARED_FACTOR, UNSHARED_PREFIX};
+pub use shared::SharedPool;
 pub use splits::{RANGES_MAX, ShardRange, ShardSegment, SplitShard, Splits, is_valid_boundary};
 pub use token::{Partition, PartitionCount, Token};
 

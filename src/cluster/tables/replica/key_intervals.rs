@@ -223,12 +223,13 @@ mod tests {
     use crate::tables::replica::row_key::RowKey;
     use crate::tables::replica::table::TableId;
     use quorate_base::reconfiguration::SplitBuilder;
-    use quorate_base::ring::{Capacity, Layout, Member, Partition, PartitionCount};
+    use quorate_base::ring::{Capacity, Layout, Member, Partition, PartitionCount, SharedPool};
     use quorate_base::types::{ClusterId, NodeId, Zone};
 
     /// Generates the routing keys of few shards, including the first and the last possible one.
     fn routing_keys() -> impl Strategy<Value = Bytes> {
-        select(&[0_u8, 0x3f, 0x40, 0x80, 0xff][..]).prop_map(|byte| vec![byte; 18].into())
+        select(&[0_u16, 0x3f3f, 0x4040, 0x8080, 0xff00, 0xff01, 0xff02, 0xff03, 0xffff][..])
+            .prop_map(|bits| bits.to_be_bytes().repeat(9).into())
     }
 
     /// Generates short keys, so that keys and boundaries are often equal or share a prefix.
@@ -237,17 +238,24 @@ mod tests {
     }
 
     /// Returns a layout after the changes. `None` doubles the ring, and `Some` splits a shard.
-    /// The ring gets its shared ranges instead of the change with the index `shared_at`.
-    fn layout_after(changes: Vec<Option<(Bytes, Bytes)>>, shared_at: usize) -> Layout {
+    /// The first pools get their shared ranges instead of the changes with the indexes `shared_at`.
+    fn layout_after(changes: Vec<Option<(Bytes, Bytes)>>, shared_at: &[usize]) -> Layout {
         let node = NodeId::from_bytes([1; 16]);
         let member = Member { node, zone: Zone::new("a"), capacity: Capacity(1), tags: Vec::new() };
         let partitions = PartitionCount::new(2).unwrap();
         let first = Layout::first(ClusterId::from_bytes([7; 16]), partitions, vec![member]);
         changes.into_iter().enumerate().fold(first.unwrap(), |layout, (index, change)| {
             let mut builder = SplitBuilder::new(&layout, 1).unwrap();
+            let pools = SharedPool::all().zip(shared_at).filter(|(_, at)| **at == index);
+            let shared = pools.flat_map(|(pool, _)| {
+                layout.unshared_partitions(pool).map(move |ring| (ring, pool))
+            });
+            let shared: Vec<(Partition, SharedPool)> = shared.collect();
             let next = match change {
-                _ if index == shared_at => {
-                    layout.unshared_partitions().for_each(|ring| builder.share(ring, 5).unwrap());
+                _ if !shared.is_empty() => {
+                    shared
+                        .into_iter()
+                        .for_each(|(ring, pool)| builder.share(ring, pool, 5).unwrap());
                     builder.finish()
                 }
                 None => Some(builder.double_ring().unwrap()),
@@ -276,9 +284,9 @@ mod tests {
         fn every_row_is_scanned_by_its_own_partition_and_by_no_other(
             changes in vec(proptest::option::weighted(0.8, (routing_keys(), object_keys())), 0..10),
             rows in vec((routing_keys(), object_keys()), 16),
-            shared_at in 0..8_usize,
+            shared_at in vec(0..10_usize, 3),
         ) {
-            let layout = layout_after(changes, shared_at);
+            let layout = layout_after(changes, &shared_at);
             for (routing, key) in rows {
                 let sort_keys = [
                     (TableId::Objects, key.to_vec()),

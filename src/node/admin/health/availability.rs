@@ -24,7 +24,7 @@ use quorate_base::types::{NodeId, counted};
 use quorate_cluster::tables::{Level, ReplicaSet};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::KvMode;
-use quorate_topology::{UncountedReplicas, own_shards, unsplit_shards, uses_shared_ranges};
+use quorate_topology::{UncountedReplicas, own_shards, shared_pool, unsplit_shards};
 
 use super::codes::HealthCode;
 
@@ -234,10 +234,10 @@ impl Node {
     /// Returns the quorum requirements of all buckets, as input for [`availability`].
     pub(crate) fn quorum_requirements(&self, layout: &Layout) -> QuorumRequirements {
         let buckets = self.registry().buckets();
-        let is_all_shared = layout.unshared_partitions().next().is_none();
+        let complete: BTreeSet<_> = layout.complete_pools().collect();
         let is_on_ring = |bucket: &&BucketRecord| {
             unsplit_shards(layout, bucket) > 0
-                && !(is_all_shared && uses_shared_ranges(layout, bucket))
+                && shared_pool(layout, bucket).is_none_or(|pool| !complete.contains(&pool))
         };
         let on_ring: Vec<&BucketRecord> =
             buckets.iter().map(|it| &**it).filter(is_on_ring).collect();
@@ -264,9 +264,11 @@ impl Node {
         let mut shared = BTreeSet::new();
         for bucket in &buckets {
             require(own_shards(layout, bucket), needs(bucket));
-            shared.extend(uses_shared_ranges(layout, bucket).then(|| needs(bucket)));
+            shared.extend(shared_pool(layout, bucket).map(|pool| (pool, needs(bucket))));
         }
-        shared.into_iter().for_each(|needs| require(layout.splits().shared(), needs));
+        shared
+            .into_iter()
+            .for_each(|(pool, needs)| require(layout.splits().shared_in(pool), needs));
         requirements
     }
 }

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use crate::start::Node;
 use quorate_admin::admin_api::Finding;
-use quorate_base::ring::{Layout, RANGES_MAX, SplitShard};
+use quorate_base::ring::{Layout, RANGES_MAX, SharedPool, SplitShard};
 use quorate_cluster::membership::facts::SCALING_REVISION;
 use quorate_cluster::tables::ReplicaSet;
 use quorate_registry::{BucketRecord, shards};
 use quorate_topology::{
-    WIDENING_RANGES_MAX, metadata_replicas_wanted, own_shards, spare_ranges, unsplit_shards,
-    uses_shared_ranges,
+    WIDENING_RANGES_MAX, metadata_replicas_wanted, own_shards, shared_pool, spare_ranges,
+    unsplit_shards,
 };
 
 use super::codes::HealthCode;
@@ -59,12 +59,14 @@ fn replicas_for_codes(bucket: &BucketRecord, nodes: usize) -> usize {
 impl Node {
     /// Returns the buckets whose metadata survives fewer failures than their erasure codes.
     pub(crate) fn narrow_buckets(&self, layout: &Layout) -> Vec<Arc<BucketRecord>> {
-        let is_all_shared = layout.unshared_partitions().next().is_none();
-        let shared = counting_replicas(layout, layout.splits().shared()).filter(|_| is_all_shared);
+        let counted =
+            |pool| Some((pool, counting_replicas(layout, layout.splits().shared_in(pool))?));
+        let shared: BTreeMap<SharedPool, usize> =
+            layout.complete_pools().filter_map(counted).collect();
         let (nodes, mut buckets) = (layout.storage_nodes(), self.registry().buckets());
         buckets.retain(|bucket| {
-            let unsplit = shared
-                .filter(|_| uses_shared_ranges(layout, bucket))
+            let unsplit = shared_pool(layout, bucket)
+                .and_then(|pool| shared.get(&pool).copied())
                 .unwrap_or(usize::from(bucket.n).min(nodes));
             let unsplit = (unsplit_shards(layout, bucket) > 0).then_some(unsplit);
             let own = counting_replicas(layout, own_shards(layout, bucket));
@@ -88,7 +90,7 @@ impl Node {
     fn widening_obstacle(&self, layout: &Layout, bucket: &BucketRecord) -> Option<NarrowCause> {
         let needed = replicas_needed(layout, bucket);
         let shared =
-            layout.splits().shared().first().filter(|_| uses_shared_ranges(layout, bucket));
+            shared_pool(layout, bucket).and_then(|pool| layout.splits().shared_in(pool).first());
         let is_covered = shared.is_some_and(|it| usize::from(it.wanted_replicas) >= needed);
         let unsplit = if is_covered { 0 } else { unsplit_shards(layout, bucket) };
         let (reason, remedy) = if usize::from(metadata_replicas_wanted(bucket)) < needed {
