@@ -29,6 +29,7 @@ use futures_util::FutureExt;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 
+use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
 use quorate_base::ring::Partition;
@@ -66,6 +67,9 @@ const FAILED_MAX: usize = 4096;
 /// Maximum number of extents set aside because their rows were purged. Further extents stay
 /// unregistered until garbage collection makes room.
 const PURGED_MAX: usize = 10_000;
+
+/// Number of unregistered extents at which a purge is postponed until the worker has caught up.
+const BACKLOG_MAX: usize = 2 * PURGED_MAX;
 
 /// Maximum number of concurrent row checks. A read triggers a check when it does not find an extent
 /// locally.
@@ -151,7 +155,25 @@ impl ExtentRegistrar {
         }
     }
 
-    async fn register_with_id(
+    /// Registers the extents of `partition` whose writes began by `until`. Unlike
+/// [`ExtentRegistrar::register_pending`], it does not depend on newer writes or other partitions.
+pub(super) async fn register_until(&self, partition: Partition, until: HybridTime) -> Result<(), ReplicationError> {
+let (layout, pending) = (self.context.coordinator.layout()?, self.context.segments.fresh(BACKLOG_MAX).await?);
+if pending.len() >= BACKLOG_MAX {
+return Err(ReplicationError::Busy(format!("{BACKLOG_MAX} extents are waiting")));
+}
+for fresh in pending {
+let is_due = decode_format::<ExtentRecord>(&fresh.record).is_ok_and(|record| {
+record.begun <= until && extent_row(record.routing.into(), fresh.extent).partition(&layout) == partition
+});
+if is_due && !self.state.purged.lock().contains_key(&fresh.extent) {
+self.register_one(fresh).await?;
+}
+}
+Ok(())
+}
+
+async fn register_with_id(
         &self,
         fresh: UnregisteredExtent,
     ) -> (ExtentId, Result<(), ReplicationError>) {

@@ -8,6 +8,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, Semaphore};
 
+use quorate_base::causality::HybridTime;
 use quorate_base::env::Worker;
 use quorate_base::ring::Partition;
 use quorate_base::types::{ByteCount, ExtentId, NodeId};
@@ -282,7 +283,15 @@ impl ExtentPusher for Blobs {
         async move { registrar.push_extent(replica, &row, &record).await }.boxed()
     }
 
-    fn unreferenced_rows(&self, partition: Partition) -> u64 {
+    fn register_until(&self, partition: Partition, until: HybridTime) -> BoxFuture<'static, Result<(), String>> {
+let registrar = self.registrar().clone();
+async move {
+let registered = registrar.register_until(partition, until).await;
+registered.map_err(|error| format!("cannot register a sealed extent: {error}"))
+}.boxed()
+}
+
+fn unreferenced_rows(&self, partition: Partition) -> u64 {
         self.stranded().unreferenced_in(partition)
     }
 }

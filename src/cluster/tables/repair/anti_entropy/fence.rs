@@ -36,6 +36,9 @@
 //!   the registry with a majority of the metadata voters since the fence time. A bucket that
 //!   becomes sloppy later has only later hints, because a write that began at another level stays
 //!   strict when it is retried.
+//! - *A member crashed after it acknowledged an extent, but before it wrote the extent's row.* It
+//!   writes the row before it stores a fence. After the purge, the row would be dropped as too old,
+//!   and the extent would never be repaired.
 //! - *A former replica is down.* It may be assigned the partition again with its old rows, so the
 //!   partition purges nothing until that node has handed off its rows or is removed.
 //! - *A former replica is written off.* It will delete its rows before it gets an assignment. Until
@@ -154,7 +157,8 @@ impl Repair {
             let reason = "this node's wall clock is behind the partition's write fence";
             return Err(ReplicationError::ClockSkew(reason.to_owned()));
         }
-        self.local_status().floors.raise_fence(partition, fence).await?;
+        self.hints.pusher.register_until(partition, plus_drift(fence)).await.map_err(unavailable)?;
+self.local_status().floors.raise_fence(partition, fence).await?;
         self.hints.oldest(partition).await
     }
 

@@ -86,7 +86,7 @@ struct HintBatch {
 pub struct Hints {
     pub(super) coordinator: Coordinator,
     ledger: Arc<HintLedger>,
-    pusher: Arc<dyn ExtentPusher>,
+    pub(in crate::tables) pusher: Arc<dyn ExtentPusher>,
     /// The delivery backoff for each target replica.
     backoff: Mutex<DeliveryBackoff>,
     /// The hints whose rows are corrupt.

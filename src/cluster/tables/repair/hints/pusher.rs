@@ -4,6 +4,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::tables::replica::row_key::RowKey;
+use quorate_base::causality::HybridTime;
 use quorate_base::ring::Partition;
 use quorate_base::types::NodeId;
 
@@ -21,5 +22,11 @@ pub trait ExtentPusher: Send + Sync {
     /// Returns the number of unreferenced rows in a partition whose data is missing locally.
     fn unreferenced_rows(&self, _partition: Partition) -> u64 {
         0
+    }
+
+    /// Writes the missing rows of the local extents in a partition whose writes began by `until`.
+    #[doc(hidden)]
+    fn register_until(&self, _partition: Partition, _until: HybridTime) -> BoxFuture<'static, Result<(), String>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 }
