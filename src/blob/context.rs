@@ -37,8 +37,8 @@ pub(super) struct BlobContext {
     pub(super) decoders: Semaphore,
     /// Queued extents whose last fetch failed, with the reason.
     pub(super) fetch_failures: Mutex<BTreeMap<ExtentId, FetchFailure>>,
-    /// Extents that are being written on this node. A concurrent fragment rebuild must be excluded,
-    /// because the segment log cannot distinguish two fragments of one extent.
+    /// Extents that are being streamed to this node's disks. The segment log cannot distinguish two
+    /// writers of one extent, so the first to seal or abandon it would take the other's chunks.
     writes_in_progress: Arc<Mutex<BTreeSet<ExtentId>>>,
 }
 

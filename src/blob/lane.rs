@@ -14,13 +14,16 @@ use quorate_base::types::{ExtentId, FailureCause, NodeId, ReplicaFailures};
 use quorate_cluster::tables::ReplicaPlan;
 use quorate_store::StoreError;
 
-use super::context::BlobContext;
+use super::context::{BlobContext, WriteGuard};
 use super::error::BlobError;
 use super::extent::LOCAL_SLOT;
 use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, PieceHeader, STALL_MAX};
 
 /// How long to wait for a replica's error reply after it has stopped accepting data.
 const ERROR_REPLY_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Interval at which a lane checks whether another writer of its extent has finished.
+const WRITER_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Queue depth of a lane, in chunks. With n = 3, an upload holds at most 3 × 4 references to the
 /// same few chunks.
@@ -135,13 +138,28 @@ impl Lane {
     }
 }
 
+/// Marks an extent as being written, after a fetch or a handoff of the same extent has ended.
+pub(super) async fn exclude_other_writers(context: &BlobContext, extent: ExtentId) -> Result<WriteGuard, LaneError> {
+let clock = &*context.coordinator.context().clock;
+let deadline = deadline_in(clock, STALL_MAX);
+loop {
+if let Some(guard) = context.begin_write(extent) {
+return Ok(guard);
+}
+if clock.monotonic() >= deadline {
+return Err(LaneError::Failed("another transfer is still writing the extent".into()));
+}
+clock.sleep(WRITER_POLL_INTERVAL).await;
+}
+}
+
 /// Writes an extent's pieces to this node's disks.
 async fn local_lane(
     context: &BlobContext,
     extent: ExtentId,
     mut pieces: mpsc::Receiver<Piece>,
 ) -> Result<(), LaneError> {
-    let _write_guard = context.begin_write(extent);
+    let _write_guard = exclude_other_writers(context, extent).await?;
     let result = async {
         while let Some(piece) = pieces.recv().await {
             match piece {

@@ -145,7 +145,7 @@ impl FragmentRebuilder {
     }
 
     /// Copies or decodes a fragment of an extent, and seals it locally. Returns the number of
-    /// bytes that count toward the fetch rate.
+    /// bytes that count toward the fetch rate. The caller must exclude other writers of the extent.
     pub(crate) async fn rebuild_fragment(
         &self,
         placed: &PlacedExtent,
@@ -153,10 +153,6 @@ impl FragmentRebuilder {
         coded: &ErasureCoding,
     ) -> Result<u64, BlobError> {
         let extent = placed.extent.id;
-        let Some(_write_guard) = self.context.begin_write(extent) else {
-            let reason = "the extent is already being written on this node".to_owned();
-            return Err(BlobError::Unreadable { extent, reason });
-        };
         let replicas = self.effective_replicas(&placed.routing, coded.code.fragments())?;
         let mut fetched = 0;
         for _ in 0..SELECTION_ATTEMPTS_MAX {
@@ -346,7 +342,11 @@ impl FragmentRebuilder {
                 return Ok(());
             };
             let placed = PlacedExtent { extent: row.named(extent), routing: routing.clone() };
-            self.rebuild_fragment(&placed, &row, &coded).await.map(drop)
+            let Some(_write_guard) = self.context.begin_write(extent) else {
+let reason = "the extent is already being written on this node".to_owned();
+return Err(BlobError::Unreadable { extent, reason });
+};
+self.rebuild_fragment(&placed, &row, &coded).await.map(drop)
         };
         if let Err(error) = replaced.await {
             // The next scrub detects the duplicate again.
