@@ -9,6 +9,7 @@ mod object_health;
 mod reads;
 mod registry;
 mod segments;
+mod sites;
 mod whole_cluster;
 mod widening;
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{UnixMillis, log};
+use quorate_base::env::{Monotonic, UnixMillis, log};
 use quorate_cluster::tables::Outcome;
 use quorate_registry::RESTORE_DOCUMENT;
 
@@ -103,6 +103,9 @@ pub(super) struct MarkReply {
 /// The expected mark and its replacement.
 type MarkSwap = (Option<Mark>, Mark);
 
+/// The lock that a check of one site holds, with the end and the error of the last failed check.
+pub(super) type CheckLock = tokio::sync::Mutex<Option<(Monotonic, SiteError)>>;
+
 impl Sites {
     pub(super) fn add_history_routes(&self) {
         self.add_route(MARK_ROUTE, |sites, sender: String, swap: Option<MarkSwap>| async move {
@@ -118,12 +121,15 @@ impl Sites {
         let cluster = self.membership()?.list.require(sender)?.cluster.clone();
         let is_restored = self.registry().is_restored_site();
         if let Some((expected, next)) = swap.filter(|_| !is_restored) {
-            self.change_history(|history| {
-                if history.others.get(&cluster).copied() == expected {
-                    history.others.insert(cluster.clone(), next);
-                }
-            })
-            .await?;
+            let replace = |history: &mut History| {
+if history.others.get(&cluster).copied() == expected {
+history.others.insert(cluster.clone(), next);
+}
+};
+// Every node of the sender requests the same replacement.
+if self.history()?.others.get(&cluster) != Some(&next) {
+self.change_history(replace).await?;
+}
             // The sender may have been restored, and then has an outdated mark of this site.
             if let Some(Check::Complete(stored)) = self.state.sync.lock().checks.get_mut(&cluster) {
                 *stored = None;
@@ -218,11 +224,26 @@ impl Sites {
     }
 
     /// Checks the mark that `site` stores, and replaces it with the latest one.
-    pub(super) async fn check_history(
+    ///
+/// Concurrent callers share one check. Each check can write the histories of both sites, so one for
+/// each pending delivery would keep a starting node from storing its own mark.
+pub(super) async fn check_history(
         &self,
         own: &Membership,
         site: &Site,
     ) -> Result<(), SiteError> {
+let lock = Arc::clone(self.state.sync.lock().check_locks.entry(site.cluster.clone()).or_default());
+let arrived = self.clock().monotonic();
+let mut failure = lock.lock().await;
+if let Some((_, error)) = failure.as_ref().filter(|(ended, _)| *ended > arrived) {
+return Err(error.clone());
+}
+let result = Box::pin(self.exchange_marks(own, site)).await;
+*failure = result.clone().err().map(|error| (self.clock().monotonic(), error));
+result
+}
+
+async fn exchange_marks(&self, own: &Membership, site: &Site) -> Result<(), SiteError> {
         let complete = |mark| {
             self.state.sync.lock().checks.insert(site.cluster.clone(), Check::Complete(mark));
             Ok(())

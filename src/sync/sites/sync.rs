@@ -23,7 +23,7 @@ use quorate_registry::settings::Placement;
 use quorate_registry::{Entry, EntryDigest, EntryKey, Manifest, RegistryError, StoredEntry};
 
 use super::error::SiteError;
-use super::history::Check;
+use super::history::{Check, CheckLock};
 use super::list::{Membership, Site, SiteKey, SiteList};
 use super::reconcile::reconciled;
 use super::service::Sites;
@@ -79,6 +79,7 @@ pub(super) struct SyncState {
     pub(super) contacts: BTreeMap<String, Contact>,
     /// The checks for a restore of this site, by the cluster ID of the other site.
     pub(super) checks: BTreeMap<String, Check>,
+pub(super) check_locks: BTreeMap<String, Arc<CheckLock>>,
     /// The reason why the latest attempt to recover from a restore failed.
     pub(super) recovery_error: Option<SiteError>,
     /// The unverified keys that other sites claim to use.
