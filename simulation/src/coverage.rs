@@ -119,6 +119,7 @@ pub const MARKS: &[&str] = &[
     "a wiped node votes again",
     "a write finds that the bucket changed",
     "a write is versioned again above a newer write",
+    "all buckets are listed",
     "an accept does not resurrect a purged row",
     "an actor replaces its increments with their sum",
     "an exchange erases a row that the peer purged",

@@ -141,7 +141,8 @@ impl Registry {
     /// Returns all buckets, sorted by name.
     #[must_use]
     pub fn buckets(&self) -> Vec<Arc<BucketRecord>> {
-        self.cache.buckets()
+        quorate_base::env::probe::sometimes("all buckets are listed");
+self.cache.buckets()
     }
 
     /// Returns the replication factor and the fragment counts of every bucket. Deleted buckets are

@@ -52,3 +52,22 @@ let [one, many] = [1, 100].map(|calls| with_clusters(async |it| first_contact(it
 
 assert!(many < one * 3 / 2, "the messages grow from {one} to {many}");
 }
+
+#[test]
+fn idle_sites_do_not_visit_all_buckets() {
+with_clusters(async |deployment| {
+let count = || deployment.clusters[0].cluster.coverage().passed()["all buckets are listed"];
+let idle_listings = async || {
+deployment.time.sleep(10 * SECOND).await;
+let before = count();
+deployment.time.sleep(30 * SECOND).await;
+count() - before
+};
+
+let alone = idle_listings().await;
+Box::pin(deployment.join(2)).await.unwrap();
+let joined = idle_listings().await;
+
+assert!(joined < alone + 20, "the listings grow from {alone} to {joined}");
+});
+}

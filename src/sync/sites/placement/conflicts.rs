@@ -28,7 +28,7 @@ use super::queries::{CONFLICTS, QUERY_TIMEOUT};
 use super::{PlacementError, Placements};
 
 /// The owner of buckets that belong to no account.
-const OPERATOR: &str = "operator";
+pub(super) const OPERATOR: &str = "operator";
 /// The number of conflicts that a site lists.
 const LISTED_MAX: usize = 1000;
 /// The maximum length of an object key, in bytes.
@@ -172,10 +172,10 @@ impl Placements {
         let site = self.sites.local()?;
         let (usual, prefix) = (conflict_bucket(&site), fallback_prefix(&site));
         let is_named = |name: &str| name == usual || name.starts_with(&prefix);
-        let buckets = self.catalog.registry().buckets().into_iter();
-        buckets
+        let buckets = self.watched.get(self.catalog.registry());
+buckets.iter()
             .filter(|it| it.owner.0 == OPERATOR && is_named(it.name.as_str()))
-            .min_by_key(|it| it.created)
+            .min_by_key(|it| it.created).cloned()
     }
 
     async fn create_conflict_bucket(&self) -> Result<Arc<BucketRecord>, PlacementError> {

@@ -96,12 +96,12 @@ impl Maintenance {
             return NextStep::after(INTERVAL);
         };
         let mut result = Ok(());
-        for bucket in registry.buckets() {
+        for bucket in &*placements.watched.get(registry) {
             let Some(placement) = bucket.settings.placement.as_deref() else { continue };
             if placement.copies.is_empty() && placement.dropping.is_empty() {
                 continue;
             }
-            if let Err(error) = Box::pin(self.maintain(&bucket, placement, &local)).await {
+            if let Err(error) = Box::pin(self.maintain(bucket, placement, &local)).await {
                 result = Err(format!("bucket {}: {error}", bucket.name));
             }
         }

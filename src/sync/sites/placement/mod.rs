@@ -32,6 +32,7 @@ mod restored;
 mod routing;
 mod switch;
 mod verify;
+mod watched;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -117,6 +118,7 @@ pub struct Placements {
     usage: UsageSource,
     monitor: monitor::Monitor,
     peers: replication::Peers,
+watched: watched::WatchedBuckets,
     switches: jobs::Jobs<()>,
     failovers: jobs::Jobs<FailoverReport>,
     verifications: jobs::Jobs<Vec<CopyComparison>>,
@@ -138,7 +140,8 @@ impl Placements {
             switches,
             failovers,
             verifications,
-            comparisons: Semaphore::new(verify::COMPARISONS_MAX),
+            watched: <_>::default(),
+comparisons: Semaphore::new(verify::COMPARISONS_MAX),
         });
         placements.serve_queries();
         placements.serve_version_queries();
