@@ -103,6 +103,36 @@ def test_an_object_that_only_the_destination_has_survives_a_similar_key(m: Migra
         assert stored(m.old, m.name) == {"top": b"only copy"}
 
 
+def test_a_deletion_reports_an_unmarked_replica_under_a_similar_key(m: Migration) -> None:
+    m.new.create_bucket(Bucket=m.name)
+    for key in ("/alone", "/top", "top"):
+        m.new.put_object(**m.at(key, Body=key.encode()))
+    replicate(m.new, m.name, rule(m.arn, Filter={"Prefix": "/"}))
+    for key in ("/alone", "/top"):
+        m.old.put_object(**m.at(key[1:], Body=key.encode()))
+    m.new.delete_object(**m.at("/top"))
+
+    assert "earlier replica" in (catch_up(m.node, m.name)["last_error"] or "")
+
+    m.new.delete_object(**m.at("/alone"))
+    catch_up(m.node, m.name)
+    assert stored(m.old, m.name) == {"alone": b"/alone", "top": b"/top"}
+
+
+def test_a_renamed_replica_is_deleted_although_the_source_has_its_name(m: Migration) -> None:
+    m.new.create_bucket(Bucket=m.name)
+    replicate(m.new, m.name, rule(m.arn, Filter={"Prefix": "/"}))
+    for key in ("/top", "top"):
+        m.new.put_object(**m.at(key, Body=key.encode()))
+        catch_up(m.node, m.name)
+    assert stored(m.old, m.name) == {"top": b"/top"}
+
+    m.new.delete_object(**m.at("/top"))
+
+    catch_up(m.node, m.name)
+    assert stored(m.old, m.name) == {}
+
+
 def test_each_key_is_imported_and_served_only_under_its_own_name(m: Migration, product: str) -> None:
     m.fill(*PORTABLE, *KEPT[product])
     m.start(*STALLED)

@@ -11,14 +11,13 @@ use futures_util::FutureExt as _;
 use http::Method;
 
 use quorate_base::types::Key;
+use quorate_catalog::ObjectRecord;
 use quorate_network::client::s3::S3Request;
 
-use super::headers::has_source_key;
+use super::headers::{has_source_key, is_replica_of};
 use super::{PlainDelivery, PlainError, existing};
 
 const COLLISION: &str = "the destination would store the object under the key of another object";
-const UNKNOWN_OCCUPANT: &str = "the destination would store the object under the key of another \
-                                object; if that is an earlier replica of it, delete that replica";
 
 fn has_dot_segment(key: &str) -> bool {
     key.split(['/', '\\']).any(|segment| matches!(segment, "." | ".."))
@@ -45,7 +44,7 @@ impl PlainDelivery<'_> {
         let is_deletion = self.request.change.summary.kind.is_deletion();
         match result {
             // An earlier release did not mark its replicas, so the deleted object may remain.
-            Err(PlainError::Unreplicable(UNKNOWN_OCCUPANT)) => result,
+            Err(PlainError::UnknownOccupant) => result,
             // The destination has no object with this key.
             Err(error) if error.is_permanent() && is_deletion => Ok(()),
             result => result,
@@ -56,24 +55,28 @@ impl PlainDelivery<'_> {
     async fn run_renamed(&self, name: &Key) -> Result<(), PlainError> {
         // The destination may have the only copy of an object that the source has deleted.
         let occupant = self.client.head_object(name.as_str(), None).await?;
-        if self.source_has(name).await? {
-            return Err(PlainError::Unreplicable(COLLISION));
-        }
-        if occupant.is_some_and(|it| !has_source_key(&it, self.request.key.as_str())) {
-            return Err(PlainError::Unreplicable(UNKNOWN_OCCUPANT));
-        }
+        let is_own = |head| has_source_key(head, self.request.key.as_str());
+match (&occupant, self.source_object(name).await?) {
+(None, None) => {}
+(Some(head), None) if is_own(head) => {}
+(Some(head), _) if is_own(head) && self.request.change.summary.kind.is_deletion() => {}
+(Some(head), other) if !is_own(head) && other.as_ref().is_none_or(|it| !is_replica_of(head, it)) => {
+return Err(PlainError::UnknownOccupant);
+}
+_ => return Err(PlainError::Unreplicable(COLLISION)),
+}
         let result = self.run_rounds().await;
         // The other object may have been written and delivered in the meantime.
-        if self.source_has(name).await? {
+        if self.source_object(name).await?.is_some() {
             let (bucket, id) = (self.request.bucket, self.request.subscription.id);
             self.catalog.queue_existing(bucket, name, id, &[None]).boxed().await?;
         }
         result.and(Err(PlainError::Incomplete("the destination changed the slashes in its key")))
     }
 
-    async fn source_has(&self, key: &Key) -> Result<bool, PlainError> {
+    async fn source_object(&self, key: &Key) -> Result<Option<ObjectRecord>, PlainError> {
         let found = self.catalog.head_object(self.request.bucket, key, None).boxed().await;
-        Ok(existing(found)?.is_some())
+        Ok(existing(found)?.map(|(record, _)| record))
     }
 
     /// Returns the name under which the destination stores the key, if it differs. The response to

@@ -61,6 +61,12 @@ pub(super) enum PlainError {
     /// The object cannot be replicated to this destination.
     #[error("{0}")]
     Unreplicable(&'static str),
+    /// The destination renames the key, and has an object of unknown origin under the new name.
+    #[error(
+        "the destination would store the object under the key of another object; if that is an \
+         earlier replica of it, delete that replica"
+    )]
+    UnknownOccupant,
     /// The destination has the data, but cannot store everything else.
     #[error("the data was stored, but {0}")]
     Incomplete(&'static str),
@@ -82,7 +88,7 @@ impl PlainError {
     fn is_permanent(&self) -> bool {
         match self {
             Self::Remote(error) => !error.is_retryable(),
-            Self::Unreplicable(_) | Self::Incomplete(_) => true,
+            Self::Unreplicable(_) | Self::UnknownOccupant | Self::Incomplete(_) => true,
             Self::Source(_) | Self::Changed | Self::LaterTerm | Self::Paused(_) => false,
         }
     }
@@ -250,7 +256,7 @@ impl PlainDelivery<'_> {
                     return outcome;
                 }
             }
-            None if self.may_have_expired() => return Ok(()),
+            None if self.may_have_expired().boxed().await? => return Ok(()),
             None if self.rule(&Tags::default()).is_some_and(|rule| rule.delete_markers) => {
                 match self.read_remote().await? {
                     // The response to HEAD is the same if the bucket is missing.
@@ -288,21 +294,24 @@ impl PlainDelivery<'_> {
 
     /// Returns whether a lifecycle rule may have hidden the version that is being delivered. Expiry is
     /// not replicated, and a client's deletion has its own change.
-    fn may_have_expired(&self) -> bool {
-        let DeliveryRequest { bucket, key, change, .. } = self.request;
-        let mut rules = bucket.settings.lifecycle.iter().filter(|rule| rule.expiration.is_some());
-        let is_possible = match change.summary.kind {
-            // The rule may have been removed long ago.
-            EventKind::Existing => true,
-            kind if kind.is_deletion() => false,
-            // Expiry waits for a pending creation, but only at its own site.
-            kind if kind.is_creation() && bucket.settings.placement.is_none() => false,
-            _ => rules.any(|rule| {
-                key.as_str().starts_with(rule.filter.prefix.as_deref().unwrap_or_default())
-            }),
-        };
-        change.summary.version.is_some() && is_possible && !has_bug("backfill-replicates-expiry")
-    }
+async fn may_have_expired(&self) -> Result<bool, PlainError> {
+let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
+let kind = change.summary.kind;
+// Expiry waits for a pending creation, but only at its own site.
+let holds_expiry = kind.is_creation() && bucket.settings.placement.is_none();
+if change.summary.version.is_none() || kind.is_deletion() || holds_expiry || has_bug("backfill-replicates-expiry") {
+return Ok(false);
+}
+let mut rules = bucket.settings.lifecycle.iter().filter(|rule| rule.expiration.is_some());
+let has_rule = rules.any(|rule| key.as_str().starts_with(rule.filter.prefix.as_deref().unwrap_or_default()));
+if has_rule || kind == EventKind::Existing || self.request.version_row.is_some() {
+return Ok(true);
+}
+// The rule may have been removed. A client's deletion would be delivered after a pending change,
+// so only a delayed duplicate has to delete the object that it may have brought back.
+let pending = self.catalog.pending_changes(bucket, key, subscription.id).boxed().await?;
+Ok(pending.iter().flatten().any(|it| it.sequencer == change.sequencer))
+}
 
     /// Applies a change of a version that is not the source's current object.
     async fn send_history(&self, version: VersionId) -> Result<(), PlainError> {
