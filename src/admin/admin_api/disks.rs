@@ -60,6 +60,7 @@ pub struct DiskInfo {
 
 /// The disks of one node, with their media and read times.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename = "DisksReport")]
 pub struct DisksOverview {
     /// The node name.
     pub node: String,
@@ -78,6 +79,7 @@ pub struct DisksOverview {
 
 /// One disk of a node, with its medium and read time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename = "DiskInfo")]
 pub struct DiskOverview {
     /// The disk's state and usage.
     #[serde(flatten)]

@@ -48,6 +48,7 @@ pub struct TargetRequest {
 /// credentials file or token file replaces the previous source of credentials.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[serde(rename = "TargetRequest")]
 pub struct TargetChange {
     /// The address, the access key and the limits.
     #[serde(flatten)]
@@ -80,6 +81,7 @@ pub struct TargetChange {
 
 /// A target with its backlog and its connection settings, and without its secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename = "TargetInfo")]
 pub struct TargetReport {
     /// The target and its backlog.
     #[serde(flatten)]
