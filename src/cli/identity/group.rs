@@ -50,7 +50,10 @@ pub(in crate::cli) enum GroupCommand {
         #[arg(required = true, value_name = "USER")]
         users: Vec<String>,
     },
-    /// Stop applying a group's policies to its members. Members with MinIO policies lose all rights
+    /// Stop applying a group's policies to its members
+    ///
+    /// A member loses all rights if it or one of its groups has a policy in MinIO's dialect. Built-in
+    /// policies do not count, so a member that has only those keeps its other rights.
     Disable {
         /// Group name
         name: String,

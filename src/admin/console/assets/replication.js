@@ -25,7 +25,7 @@ const isLeftOut = (error) => Boolean(error?.startsWith('key-value entries are le
 export const isIncomplete = (error) => Boolean(error?.startsWith('some changes are left out'));
 
 /** @param {?string} [error] */
-const isUnknown = (error) => Boolean(error?.endsWith('this site has not received'));
+const isUnknown = (error) => Boolean(error?.endsWith('may have writes that this site has not received'));
 
 /** @param {State} state */
 function stateBadge({ backfill, last_error: error, rules, caught_up: isCaughtUp }) {
