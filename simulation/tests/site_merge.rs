@@ -324,27 +324,30 @@ fn resync_keeps_an_expired_object_in_a_plain_backup() {
 
 #[test]
 fn pending_change_keeps_the_backup_of_an_object_whose_expiry_rule_was_removed() {
-with_sites(&["east"], PlacementMode::Follow, async |sites, all| {
-configure(&all[0], "versioning", VERSIONED).await;
-back_up(&all[0]).await;
-put(&all[0], "kept").await;
-sites.sleep(5).await;
-sites.0.internet.cut("east", "east");
-let tags = "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>";
-send(&all[0], object(Method::PUT).query("tagging", "").bytes(tags.to_owned())).await;
-set_lifecycle(&all[0], "<Expiration><Days>1</Days></Expiration>").await;
-sites.sleep(15).await;
-send(&all[0], S3Request::bucket(Method::DELETE).query("lifecycle", "")).await;
-let client = all[0].client(0);
-assert_eq!(client.s3(BUCKET, object(Method::GET)).await.unwrap().status, StatusCode::NOT_FOUND);
+    with_sites(&["east"], PlacementMode::Follow, async |sites, all| {
+        configure(&all[0], "versioning", VERSIONED).await;
+        back_up(&all[0]).await;
+        put(&all[0], "kept").await;
+        sites.sleep(5).await;
+        sites.0.internet.cut("east", "east");
+        let tags = "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>";
+        send(&all[0], object(Method::PUT).query("tagging", "").bytes(tags.to_owned())).await;
+        set_lifecycle(&all[0], "<Expiration><Days>1</Days></Expiration>").await;
+        sites.sleep(15).await;
+        send(&all[0], S3Request::bucket(Method::DELETE).query("lifecycle", "")).await;
+        let client = all[0].client(0);
+        assert_eq!(
+            client.s3(BUCKET, object(Method::GET)).await.unwrap().status,
+            StatusCode::NOT_FOUND
+        );
 
-sites.heal().await;
-sites.sleep(60).await;
+        sites.heal().await;
+        sites.sleep(60).await;
 
-let backup = client.s3("replica", object(Method::GET)).await.unwrap();
-assert_eq!(backup.body, "kept");
-assert_eq!(backup.header("x-amz-tagging-count"), Some("1"), "the change was not delivered");
-});
+        let backup = client.s3("replica", object(Method::GET)).await.unwrap();
+        assert_eq!(backup.body, "kept");
+        assert_eq!(backup.header("x-amz-tagging-count"), Some("1"), "the change was not delivered");
+    });
 }
 
 #[test]

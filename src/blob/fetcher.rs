@@ -505,10 +505,10 @@ impl ExtentFetcher {
         let mut bytes = row.length;
         if is_live && self.verify_local(entry.extent, length).await? == DataPresence::Missing {
             // Anti-entropy can deliver the row while the PUT is still sending the bytes.
-let Some(_write_guard) = self.context.begin_write(entry.extent) else {
-return Ok(FetchOutcome::Failed(FetchFailure::Failed));
-};
-let extent = row.named(entry.extent);
+            let Some(_write_guard) = self.context.begin_write(entry.extent) else {
+                return Ok(FetchOutcome::Failed(FetchFailure::Failed));
+            };
+            let extent = row.named(entry.extent);
             let placed = PlacedExtent { extent, routing: entry.row.routing.clone() };
             if let Err(error) = self.copy_extent(&placed, &row).await.map(|copied| bytes = copied) {
                 log::debug!(extent = %entry.extent, %error, "found no reachable intact copy of an extent");

@@ -139,18 +139,21 @@ impl Lane {
 }
 
 /// Marks an extent as being written, after a fetch or a handoff of the same extent has ended.
-pub(super) async fn exclude_other_writers(context: &BlobContext, extent: ExtentId) -> Result<WriteGuard, LaneError> {
-let clock = &*context.coordinator.context().clock;
-let deadline = deadline_in(clock, STALL_MAX);
-loop {
-if let Some(guard) = context.begin_write(extent) {
-return Ok(guard);
-}
-if clock.monotonic() >= deadline {
-return Err(LaneError::Failed("another transfer is still writing the extent".into()));
-}
-clock.sleep(WRITER_POLL_INTERVAL).await;
-}
+pub(super) async fn exclude_other_writers(
+    context: &BlobContext,
+    extent: ExtentId,
+) -> Result<WriteGuard, LaneError> {
+    let clock = &*context.coordinator.context().clock;
+    let deadline = deadline_in(clock, STALL_MAX);
+    loop {
+        if let Some(guard) = context.begin_write(extent) {
+            return Ok(guard);
+        }
+        if clock.monotonic() >= deadline {
+            return Err(LaneError::Failed("another transfer is still writing the extent".into()));
+        }
+        clock.sleep(WRITER_POLL_INTERVAL).await;
+    }
 }
 
 /// Writes an extent's pieces to this node's disks.

@@ -156,24 +156,31 @@ impl ExtentRegistrar {
     }
 
     /// Registers the extents of `partition` whose writes began by `until`. Unlike
-/// [`ExtentRegistrar::register_pending`], it does not depend on newer writes or other partitions.
-pub(super) async fn register_until(&self, partition: Partition, until: HybridTime) -> Result<(), ReplicationError> {
-let (layout, pending) = (self.context.coordinator.layout()?, self.context.segments.fresh(BACKLOG_MAX).await?);
-if pending.len() >= BACKLOG_MAX {
-return Err(ReplicationError::Busy(format!("{BACKLOG_MAX} extents are waiting")));
-}
-for fresh in pending {
-let is_due = decode_format::<ExtentRecord>(&fresh.record).is_ok_and(|record| {
-record.begun <= until && extent_row(record.routing.into(), fresh.extent).partition(&layout) == partition
-});
-if is_due && !self.state.purged.lock().contains_key(&fresh.extent) {
-self.register_one(fresh).await?;
-}
-}
-Ok(())
-}
+    /// [`ExtentRegistrar::register_pending`], it does not depend on newer writes or other partitions.
+    pub(super) async fn register_until(
+        &self,
+        partition: Partition,
+        until: HybridTime,
+    ) -> Result<(), ReplicationError> {
+        let (layout, pending) =
+            (self.context.coordinator.layout()?, self.context.segments.fresh(BACKLOG_MAX).await?);
+        if pending.len() >= BACKLOG_MAX {
+            return Err(ReplicationError::Busy(format!("{BACKLOG_MAX} extents are waiting")));
+        }
+        for fresh in pending {
+            let is_due = decode_format::<ExtentRecord>(&fresh.record).is_ok_and(|record| {
+                record.begun <= until
+                    && extent_row(record.routing.into(), fresh.extent).partition(&layout)
+                        == partition
+            });
+            if is_due && !self.state.purged.lock().contains_key(&fresh.extent) {
+                self.register_one(fresh).await?;
+            }
+        }
+        Ok(())
+    }
 
-async fn register_with_id(
+    async fn register_with_id(
         &self,
         fresh: UnregisteredExtent,
     ) -> (ExtentId, Result<(), ReplicationError>) {

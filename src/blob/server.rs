@@ -13,7 +13,7 @@ use super::context::BlobContext;
 use super::erasure::{FragmentRebuilder, FragmentSource};
 use super::extent::{CHUNK_BYTES, LOCAL_SLOT, READ_BATCH_CHUNKS};
 use super::flow_control::wait_for_credit;
-use super::lane::{exclude_other_writers, LaneError, lane_reply};
+use super::lane::{LaneError, exclude_other_writers, lane_reply};
 use super::probe::ExtentProber;
 use super::registrar::ExtentRegistrar;
 use super::small_body::store_small_body;
@@ -128,12 +128,12 @@ impl BlobServer {
     ) -> Result<(), HandlerError> {
         let failed = |reason: String| HandlerError::Failed(reason);
         let received = match exclude_other_writers(&self.context, extent).await {
-Ok(_write_guard) => {
-let received = self.receive_pieces(extent, &mut stream).await;
-received.inspect_err(|_| self.context.segments.abandon(extent, LOCAL_SLOT))
-}
-Err(error) => Err(error),
-};
+            Ok(_write_guard) => {
+                let received = self.receive_pieces(extent, &mut stream).await;
+                received.inspect_err(|_| self.context.segments.abandon(extent, LOCAL_SLOT))
+            }
+            Err(error) => Err(error),
+        };
         let body =
             encode_message(&lane_reply(received)).map_err(|error| failed(error.to_string()))?;
         stream.sender.send(body.into()).await.map_err(|error| failed(error.to_string()))?;

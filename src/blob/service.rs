@@ -283,15 +283,20 @@ impl ExtentPusher for Blobs {
         async move { registrar.push_extent(replica, &row, &record).await }.boxed()
     }
 
-    fn register_until(&self, partition: Partition, until: HybridTime) -> BoxFuture<'static, Result<(), String>> {
-let registrar = self.registrar().clone();
-async move {
-let registered = registrar.register_until(partition, until).await;
-registered.map_err(|error| format!("cannot register a sealed extent: {error}"))
-}.boxed()
-}
+    fn register_until(
+        &self,
+        partition: Partition,
+        until: HybridTime,
+    ) -> BoxFuture<'static, Result<(), String>> {
+        let registrar = self.registrar().clone();
+        async move {
+            let registered = registrar.register_until(partition, until).await;
+            registered.map_err(|error| format!("cannot register a sealed extent: {error}"))
+        }
+        .boxed()
+    }
 
-fn unreferenced_rows(&self, partition: Partition) -> u64 {
+    fn unreferenced_rows(&self, partition: Partition) -> u64 {
         self.stranded().unreferenced_in(partition)
     }
 }

@@ -142,7 +142,7 @@ impl Registry {
     #[must_use]
     pub fn buckets(&self) -> Vec<Arc<BucketRecord>> {
         quorate_base::env::probe::sometimes("all buckets are listed");
-self.cache.buckets()
+        self.cache.buckets()
     }
 
     /// Returns the replication factor and the fragment counts of every bucket. Deleted buckets are

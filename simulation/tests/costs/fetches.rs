@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use quorate_base::types::{ByteCount, Medium};
 use quorate_blob::{BlobWriteParams, ObjectName};
-use quorate_registry::routing_of;
 use quorate_cluster::membership::facts;
 use quorate_cluster::tables::Level;
 use quorate_node::config::Config;
+use quorate_registry::routing_of;
 use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::faults::{Fault, FaultTarget, Kind};
 
@@ -191,34 +191,37 @@ fn fetcher_is_idle_after_a_rebuild_during_which_a_replica_was_down() {
 
 #[test]
 fn fetch_does_not_take_the_chunks_of_a_slow_put() {
-let mut options = ClusterOptions { nodes: 4, gateways: 1, ..options() };
-options.repair.interval = Duration::from_secs(1);
-run(options, async |harness| {
-let (bucket, gateway) = (harness.bucket("objects", Level::All).await, harness.node(3));
-let mut writer = gateway.blobs.writer(BlobWriteParams {
-object: ObjectName { routing: routing_of(&bucket, &key(0)), sort: key(0).as_bytes().to_vec().into() },
-begun: gateway.coordinator.context().now(),
-n: 3,
-level: Level::All,
-code: None,
-medium: Medium::default(),
-});
-let half = bytes::Bytes::from(vec![7; 2 * CHUNK as usize]);
-Box::pin(writer.push(half.clone())).await.unwrap();
-harness.sleep(1).await;
-let (network, nodes) = (harness.cluster.world().network(), harness.cluster.founders());
-let mut slow = network.usual_quality();
-slow.bytes_per_second = Some(CHUNK / 4);
-network.set_quality(nodes[3], nodes[2], slow);
-Box::pin(writer.push(half)).await.unwrap();
+    let mut options = ClusterOptions { nodes: 4, gateways: 1, ..options() };
+    options.repair.interval = Duration::from_secs(1);
+    run(options, async |harness| {
+        let (bucket, gateway) = (harness.bucket("objects", Level::All).await, harness.node(3));
+        let mut writer = gateway.blobs.writer(BlobWriteParams {
+            object: ObjectName {
+                routing: routing_of(&bucket, &key(0)),
+                sort: key(0).as_bytes().to_vec().into(),
+            },
+            begun: gateway.coordinator.context().now(),
+            n: 3,
+            level: Level::All,
+            code: None,
+            medium: Medium::default(),
+        });
+        let half = bytes::Bytes::from(vec![7; 2 * CHUNK as usize]);
+        Box::pin(writer.push(half.clone())).await.unwrap();
+        harness.sleep(1).await;
+        let (network, nodes) = (harness.cluster.world().network(), harness.cluster.founders());
+        let mut slow = network.usual_quality();
+        slow.bytes_per_second = Some(CHUNK / 4);
+        network.set_quality(nodes[3], nodes[2], slow);
+        Box::pin(writer.push(half)).await.unwrap();
 
-let queued = async {
-harness.sleep(6).await;
-harness.node(2).blobs.prober().queued_objects(1).await.unwrap().0.len()
-};
-let (written, queued) = futures_util::future::join(Box::pin(writer.finish()), queued).await;
+        let queued = async {
+            harness.sleep(6).await;
+            harness.node(2).blobs.prober().queued_objects(1).await.unwrap().0.len()
+        };
+        let (written, queued) = futures_util::future::join(Box::pin(writer.finish()), queued).await;
 
-written.unwrap();
-assert_eq!(queued, 1, "the row did not overtake the bytes");
-});
+        written.unwrap();
+        assert_eq!(queued, 1, "the row did not overtake the bytes");
+    });
 }

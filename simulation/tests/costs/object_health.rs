@@ -175,8 +175,8 @@ fn a_write_below_the_level_of_its_bucket_is_unreadable_in_a_tolerable_outage() {
         harness.start(2).await;
         harness.sleep(90).await;
         let unregistered = harness.node(2).blobs.registrar().purged_extents();
-assert!(unregistered.is_empty(), "a purge overtook the registration of the body");
-assert_eq!(tally(harness).await, Tally { examined: 511, ..Tally::default() });
+        assert!(unregistered.is_empty(), "a purge overtook the registration of the body");
+        assert_eq!(tally(harness).await, Tally { examined: 511, ..Tally::default() });
         for node in harness.cluster.founders() {
             let mut keys = harness.cluster.rows(node).into_keys();
             assert_eq!(keys.find(|(_, it)| it.starts_with(b"health/sloppy/")), None);

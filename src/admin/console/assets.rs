@@ -160,18 +160,18 @@ mod tests {
     }
 
     /// The exported reports cannot gain a field, so a fixed phrase in their error names the state.
-#[test]
-fn replication_page_uses_the_phrases_of_the_reports() {
-use quorate_sync::bucket_replication::exact::ENTRIES_LEFT_OUT;
-use quorate_sync::bucket_replication::{CHANGES_LEFT_OUT, UNRECEIVED_WRITES};
+    #[test]
+    fn replication_page_uses_the_phrases_of_the_reports() {
+        use quorate_sync::bucket_replication::exact::ENTRIES_LEFT_OUT;
+        use quorate_sync::bucket_replication::{CHANGES_LEFT_OUT, UNRECEIVED_WRITES};
 
-let page = include_str!("assets/replication.js");
-for phrase in [ENTRIES_LEFT_OUT, CHANGES_LEFT_OUT, UNRECEIVED_WRITES] {
-assert!(page.contains(&format!("With('{phrase}')")), "{phrase}");
-}
-}
+        let page = include_str!("assets/replication.js");
+        for phrase in [ENTRIES_LEFT_OUT, CHANGES_LEFT_OUT, UNRECEIVED_WRITES] {
+            assert!(page.contains(&format!("With('{phrase}')")), "{phrase}");
+        }
+    }
 
-#[test]
+    #[test]
     fn assets_are_small_and_have_header_comments() {
         assert!(ASSETS.iter().map(|asset| asset.text.len()).sum::<usize>() < 500_000);
         for asset in ASSETS.iter().filter(|asset| asset.name.ends_with(".js")) {

@@ -343,10 +343,10 @@ impl FragmentRebuilder {
             };
             let placed = PlacedExtent { extent: row.named(extent), routing: routing.clone() };
             let Some(_write_guard) = self.context.begin_write(extent) else {
-let reason = "the extent is already being written on this node".to_owned();
-return Err(BlobError::Unreadable { extent, reason });
-};
-self.rebuild_fragment(&placed, &row, &coded).await.map(drop)
+                let reason = "the extent is already being written on this node".to_owned();
+                return Err(BlobError::Unreadable { extent, reason });
+            };
+            self.rebuild_fragment(&placed, &row, &coded).await.map(drop)
         };
         if let Err(error) = replaced.await {
             // The next scrub detects the duplicate again.

@@ -122,14 +122,14 @@ impl Sites {
         let is_restored = self.registry().is_restored_site();
         if let Some((expected, next)) = swap.filter(|_| !is_restored) {
             let replace = |history: &mut History| {
-if history.others.get(&cluster).copied() == expected {
-history.others.insert(cluster.clone(), next);
-}
-};
-// Every node of the sender requests the same replacement.
-if self.history()?.others.get(&cluster) != Some(&next) {
-self.change_history(replace).await?;
-}
+                if history.others.get(&cluster).copied() == expected {
+                    history.others.insert(cluster.clone(), next);
+                }
+            };
+            // Every node of the sender requests the same replacement.
+            if self.history()?.others.get(&cluster) != Some(&next) {
+                self.change_history(replace).await?;
+            }
             // The sender may have been restored, and then has an outdated mark of this site.
             if let Some(Check::Complete(stored)) = self.state.sync.lock().checks.get_mut(&cluster) {
                 *stored = None;
@@ -225,25 +225,26 @@ self.change_history(replace).await?;
 
     /// Checks the mark that `site` stores, and replaces it with the latest one.
     ///
-/// Concurrent callers share one check. Each check can write the histories of both sites, so one for
-/// each pending delivery would keep a starting node from storing its own mark.
-pub(super) async fn check_history(
+    /// Concurrent callers share one check. Each check can write the histories of both sites, so one for
+    /// each pending delivery would keep a starting node from storing its own mark.
+    pub(super) async fn check_history(
         &self,
         own: &Membership,
         site: &Site,
     ) -> Result<(), SiteError> {
-let lock = Arc::clone(self.state.sync.lock().check_locks.entry(site.cluster.clone()).or_default());
-let arrived = self.clock().monotonic();
-let mut failure = lock.lock().await;
-if let Some((_, error)) = failure.as_ref().filter(|(ended, _)| *ended > arrived) {
-return Err(error.clone());
-}
-let result = Box::pin(self.exchange_marks(own, site)).await;
-*failure = result.clone().err().map(|error| (self.clock().monotonic(), error));
-result
-}
+        let lock =
+            Arc::clone(self.state.sync.lock().check_locks.entry(site.cluster.clone()).or_default());
+        let arrived = self.clock().monotonic();
+        let mut failure = lock.lock().await;
+        if let Some((_, error)) = failure.as_ref().filter(|(ended, _)| *ended > arrived) {
+            return Err(error.clone());
+        }
+        let result = Box::pin(self.exchange_marks(own, site)).await;
+        *failure = result.clone().err().map(|error| (self.clock().monotonic(), error));
+        result
+    }
 
-async fn exchange_marks(&self, own: &Membership, site: &Site) -> Result<(), SiteError> {
+    async fn exchange_marks(&self, own: &Membership, site: &Site) -> Result<(), SiteError> {
         let complete = |mark| {
             self.state.sync.lock().checks.insert(site.cluster.clone(), Check::Complete(mark));
             Ok(())

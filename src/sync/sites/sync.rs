@@ -79,7 +79,7 @@ pub(super) struct SyncState {
     pub(super) contacts: BTreeMap<String, Contact>,
     /// The checks for a restore of this site, by the cluster ID of the other site.
     pub(super) checks: BTreeMap<String, Check>,
-pub(super) check_locks: BTreeMap<String, Arc<CheckLock>>,
+    pub(super) check_locks: BTreeMap<String, Arc<CheckLock>>,
     /// The reason why the latest attempt to recover from a restore failed.
     pub(super) recovery_error: Option<SiteError>,
     /// The unverified keys that other sites claim to use.

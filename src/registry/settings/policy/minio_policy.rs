@@ -50,17 +50,19 @@ impl MinioPolicy {
 
 #[cfg(test)]
 mod tests {
-use super::*;
+    use super::*;
 
-#[test]
-fn admin_actions_are_limited_across_statements() {
-// A Deny of all admin actions stands for one IAM action.
-let parse = |counts: [usize; 2]| {
-let statements = counts.map(|count| serde_json::json!({ "Effect": "Deny", "Action": vec!["admin:*"; count] }));
-statements_of(&serde_json::json!({ "Statement": statements }).to_string()).map(drop)
-};
+    #[test]
+    fn admin_actions_are_limited_across_statements() {
+        // A Deny of all admin actions stands for one IAM action.
+        let parse = |counts: [usize; 2]| {
+            let statements = counts.map(
+                |count| serde_json::json!({ "Effect": "Deny", "Action": vec!["admin:*"; count] }),
+            );
+            statements_of(&serde_json::json!({ "Statement": statements }).to_string()).map(drop)
+        };
 
-parse([100, 100]).unwrap();
-assert!(parse([100, 101]).unwrap_err().to_string().contains("too many admin actions"));
-}
+        parse([100, 100]).unwrap();
+        assert!(parse([100, 101]).unwrap_err().to_string().contains("too many admin actions"));
+    }
 }

@@ -56,15 +56,17 @@ impl PlainDelivery<'_> {
         // The destination may have the only copy of an object that the source has deleted.
         let occupant = self.client.head_object(name.as_str(), None).await?;
         let is_own = |head| has_source_key(head, self.request.key.as_str());
-match (&occupant, self.source_object(name).await?) {
-(None, None) => {}
-(Some(head), None) if is_own(head) => {}
-(Some(head), _) if is_own(head) && self.request.change.summary.kind.is_deletion() => {}
-(Some(head), other) if !is_own(head) && other.as_ref().is_none_or(|it| !is_replica_of(head, it)) => {
-return Err(PlainError::UnknownOccupant);
-}
-_ => return Err(PlainError::Unreplicable(COLLISION)),
-}
+        match (&occupant, self.source_object(name).await?) {
+            (None, None) => {}
+            (Some(head), None) if is_own(head) => {}
+            (Some(head), _) if is_own(head) && self.request.change.summary.kind.is_deletion() => {}
+            (Some(head), other)
+                if !is_own(head) && other.as_ref().is_none_or(|it| !is_replica_of(head, it)) =>
+            {
+                return Err(PlainError::UnknownOccupant);
+            }
+            _ => return Err(PlainError::Unreplicable(COLLISION)),
+        }
         let result = self.run_rounds().await;
         // The other object may have been written and delivered in the meantime.
         if self.source_object(name).await?.is_some() {

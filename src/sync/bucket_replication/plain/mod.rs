@@ -294,24 +294,30 @@ impl PlainDelivery<'_> {
 
     /// Returns whether a lifecycle rule may have hidden the version that is being delivered. Expiry is
     /// not replicated, and a client's deletion has its own change.
-async fn may_have_expired(&self) -> Result<bool, PlainError> {
-let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
-let kind = change.summary.kind;
-// Expiry waits for a pending creation, but only at its own site.
-let holds_expiry = kind.is_creation() && bucket.settings.placement.is_none();
-if change.summary.version.is_none() || kind.is_deletion() || holds_expiry || has_bug("backfill-replicates-expiry") {
-return Ok(false);
-}
-let mut rules = bucket.settings.lifecycle.iter().filter(|rule| rule.expiration.is_some());
-let has_rule = rules.any(|rule| key.as_str().starts_with(rule.filter.prefix.as_deref().unwrap_or_default()));
-if has_rule || kind == EventKind::Existing || self.request.version_row.is_some() {
-return Ok(true);
-}
-// The rule may have been removed. A client's deletion would be delivered after a pending change,
-// so only a delayed duplicate has to delete the object that it may have brought back.
-let pending = self.catalog.pending_changes(bucket, key, subscription.id).boxed().await?;
-Ok(pending.iter().flatten().any(|it| it.sequencer == change.sequencer))
-}
+    async fn may_have_expired(&self) -> Result<bool, PlainError> {
+        let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
+        let kind = change.summary.kind;
+        // Expiry waits for a pending creation, but only at its own site.
+        let holds_expiry = kind.is_creation() && bucket.settings.placement.is_none();
+        if change.summary.version.is_none()
+            || kind.is_deletion()
+            || holds_expiry
+            || has_bug("backfill-replicates-expiry")
+        {
+            return Ok(false);
+        }
+        let mut rules = bucket.settings.lifecycle.iter().filter(|rule| rule.expiration.is_some());
+        let has_rule = rules.any(|rule| {
+            key.as_str().starts_with(rule.filter.prefix.as_deref().unwrap_or_default())
+        });
+        if has_rule || kind == EventKind::Existing || self.request.version_row.is_some() {
+            return Ok(true);
+        }
+        // The rule may have been removed. A client's deletion would be delivered after a pending change,
+        // so only a delayed duplicate has to delete the object that it may have brought back.
+        let pending = self.catalog.pending_changes(bucket, key, subscription.id).boxed().await?;
+        Ok(pending.iter().flatten().any(|it| it.sequencer == change.sequencer))
+    }
 
     /// Applies a change of a version that is not the source's current object.
     async fn send_history(&self, version: VersionId) -> Result<(), PlainError> {

@@ -173,9 +173,11 @@ impl Placements {
         let (usual, prefix) = (conflict_bucket(&site), fallback_prefix(&site));
         let is_named = |name: &str| name == usual || name.starts_with(&prefix);
         let buckets = self.watched.get(self.catalog.registry());
-buckets.iter()
+        buckets
+            .iter()
             .filter(|it| it.owner.0 == OPERATOR && is_named(it.name.as_str()))
-            .min_by_key(|it| it.created).cloned()
+            .min_by_key(|it| it.created)
+            .cloned()
     }
 
     async fn create_conflict_bucket(&self) -> Result<Arc<BucketRecord>, PlacementError> {

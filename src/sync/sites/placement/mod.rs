@@ -118,7 +118,7 @@ pub struct Placements {
     usage: UsageSource,
     monitor: monitor::Monitor,
     peers: replication::Peers,
-watched: watched::WatchedBuckets,
+    watched: watched::WatchedBuckets,
     switches: jobs::Jobs<()>,
     failovers: jobs::Jobs<FailoverReport>,
     verifications: jobs::Jobs<Vec<CopyComparison>>,
@@ -141,7 +141,7 @@ impl Placements {
             failovers,
             verifications,
             watched: <_>::default(),
-comparisons: Semaphore::new(verify::COMPARISONS_MAX),
+            comparisons: Semaphore::new(verify::COMPARISONS_MAX),
         });
         placements.serve_queries();
         placements.serve_version_queries();

@@ -248,7 +248,7 @@ impl Placements {
             sites.insert(site.target.clone(), Backlog { pending, oldest, error });
         }
         let watched = self.watched.get(registry);
-let failed_over = watched.iter().filter_map(|bucket| {
+        let failed_over = watched.iter().filter_map(|bucket| {
             let placement = bucket.settings.placement.as_deref()?;
             (!placement.failed.is_empty()).then(|| (bucket.name.to_string(), placement.term))
         });
@@ -273,11 +273,12 @@ let failed_over = watched.iter().filter_map(|bucket| {
         let mut problems: BTreeMap<_, Vec<String>> = BTreeMap::new();
         let Some(local) = self.sites.local() else { return problems };
         let now = self.clock().monotonic();
-        let buckets: Arc<[_]> = match self.site_names().iter().any(|site| self.monitor.is_down(site, now)) {
-true => Arc::from(self.catalog.registry().buckets()),
-false => self.watched.get(self.catalog.registry()),
-};
-for bucket in &*buckets {
+        let buckets: Arc<[_]> =
+            match self.site_names().iter().any(|site| self.monitor.is_down(site, now)) {
+                true => Arc::from(self.catalog.registry().buckets()),
+                false => self.watched.get(self.catalog.registry()),
+            };
+        for bucket in &*buckets {
             let Some(placement) = bucket.settings.placement.as_deref() else { continue };
             let frozen_for = placement.frozen.as_ref().map(|it| self.age_of(it.since));
             let checks = [

@@ -157,8 +157,12 @@ impl Repair {
             let reason = "this node's wall clock is behind the partition's write fence";
             return Err(ReplicationError::ClockSkew(reason.to_owned()));
         }
-        self.hints.pusher.register_until(partition, plus_drift(fence)).await.map_err(unavailable)?;
-self.local_status().floors.raise_fence(partition, fence).await?;
+        self.hints
+            .pusher
+            .register_until(partition, plus_drift(fence))
+            .await
+            .map_err(unavailable)?;
+        self.local_status().floors.raise_fence(partition, fence).await?;
         self.hints.oldest(partition).await
     }
 

@@ -26,7 +26,11 @@ pub trait ExtentPusher: Send + Sync {
 
     /// Writes the missing rows of the local extents in a partition whose writes began by `until`.
     #[doc(hidden)]
-    fn register_until(&self, _partition: Partition, _until: HybridTime) -> BoxFuture<'static, Result<(), String>> {
+    fn register_until(
+        &self,
+        _partition: Partition,
+        _until: HybridTime,
+    ) -> BoxFuture<'static, Result<(), String>> {
         Box::pin(std::future::ready(Ok(())))
     }
 }
