@@ -25,6 +25,9 @@ use super::start::Node;
 /// number of disks with a problem, and the disk's directory.
 pub(super) const WORST_DISK: &str = "worst_disk";
 
+/// The gossip key that is not empty if disks are offline and none of them has data left to restore.
+pub(super) const DISKS_RESTORED: &str = "disks_restored";
+
 /// The gossip key for the capacity state. The value is [`REACHED`], [`EXCEEDS`] or empty.
 pub(super) const CAPACITY_STATE: &str = "room";
 pub(super) const REACHED: &str = "reached";
@@ -65,6 +68,12 @@ pub(super) fn disk_directories(configured: &NodeConfig) -> DiskDirectories {
     let is_home = |name: &&String| home.is_some() && canonical(Path::new(name)) == home;
     let home = named.iter().find(is_home).cloned();
     DiskDirectories { home: home.unwrap_or_else(|| normalized_path(&configured.data_dir)), named }
+}
+
+fn are_offline_disks_restored(disks: &[DiskDetails]) -> bool {
+let is_offline = |disk: &&DiskDetails| matches!(disk.condition, DiskCondition::Failed | DiskCondition::Missing);
+let mut offline = disks.iter().filter(is_offline).peekable();
+offline.peek().is_some() && offline.all(|disk| disk.extents_left == Some(0))
 }
 
 fn update_metrics(disks: &[DiskDetails]) {
@@ -136,7 +145,9 @@ impl Node {
         };
         if is_capacity_absolute || disks.are_several() {
             self.membership.gossip().publish(CAPACITY_STATE, capacity_state.to_owned());
-            self.membership.gossip().publish(WORST_DISK, worst_disk_gossip_value(&details));
+            let restored = if are_offline_disks_restored(&details) { "yes" } else { "" };
+self.membership.gossip().publish(DISKS_RESTORED, restored.to_owned());
+self.membership.gossip().publish(WORST_DISK, worst_disk_gossip_value(&details));
         }
     }
 }

@@ -111,14 +111,15 @@ impl Node {
             is_counting: disks.is_counting_misplaced(),
             ..MediumUsage::default()
         });
-        for disk in disks.facts() {
+        for usage in &mut media {
+let space = disks.space_on(usage.medium);
+(usage.total, usage.free) = (ByteCount(space.total), ByteCount(space.free));
+}
+for disk in disks.facts() {
             let stats = disk.figures.unwrap_or_default();
             let is_in_service = matches!(disk.condition, DiskCondition::Ok | DiskCondition::Full);
-            let space = disk.space.filter(|_| is_in_service);
             media[disks.medium_in(&disk.folder) as usize].absorb(&MediumUsage {
                 disks: u64::from(is_in_service),
-                total: ByteCount(space.map_or(0, |space| space.total)),
-                free: ByteCount(space.map_or(0, |space| space.free)),
                 raw: ByteCount(stats.bytes),
                 held: ByteCount(stats.live_bytes),
                 ..MediumUsage::default()

@@ -85,9 +85,9 @@ impl Node {
         let (disks, meta) = (self.blobs.segments().clone(), Arc::clone(&self.environment().meta));
         let measure = move || {
             meta.update_metrics();
-            disks.space()
+            (disks.space(), meta.log_bytes())
         };
-        if let Some(Ok(space)) = blocking(&self.environment().tasks, measure).await {
+        if let Some((Ok(space), log_bytes)) = blocking(&self.environment().tasks, measure).await {
             let gossip = self.membership.gossip();
             let (segments, meta) =
                 (self.blobs.segments().figures(), self.environment().meta.figures());
@@ -95,7 +95,7 @@ impl Node {
             let used = segments.bytes.saturating_add(meta.disk_bytes);
             gossip.publish("used", used.to_string());
             gossip.publish("free", space.free.to_string());
-            self.publish_media(meta.disk_bytes);
+            self.publish_media(meta.disk_bytes.saturating_add(log_bytes));
         }
     }
 

@@ -4,7 +4,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// A [`Disk`] backed by a directory. The directory stays locked until the last handle is dropped.
 pub struct OsDisk {
     path: PathBuf,
-    directory: File,
+    directory: File, device: Option<u64>,
     activity: Arc<DiskActivity>,
 }
 
@@ -52,7 +52,8 @@ impl OsDisk {
         rustix::fs::access(path, Access::WRITE_OK | Access::EXEC_OK)
             .map_err(|error| StoreError::io("write to the data directory", path, &error.into()))?;
         retry_while_locked(|| lock(&directory, path))?;
-        Ok(Self { path: path.to_owned(), directory, activity: Arc::default() })
+        let device = directory.metadata().ok().map(|metadata| metadata.dev());
+Ok(Self { path: path.to_owned(), directory, device, activity: Arc::default() })
     }
 
     fn file_path(&self, name: &str) -> Result<PathBuf, StoreError> {
@@ -120,7 +121,9 @@ impl Disk for OsDisk {
         self.directory.sync_all().map_err(|error| stopped(&self.path, &error))
     }
 
-    fn space(&self) -> Result<DiskSpace, StoreError> {
+    fn file_system(&self) -> Option<u64> { self.device }
+
+fn space(&self) -> Result<DiskSpace, StoreError> {
         let stats = rustix::fs::fstatvfs(&self.directory)
             .map_err(|error| StoreError::io("measure", &self.path, &error.into()))?;
         let blocks = usable_blocks(stats.f_blocks, stats.f_bfree, stats.f_bavail);

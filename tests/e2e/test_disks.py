@@ -6,11 +6,12 @@ import os
 import shutil
 import subprocess
 import time
+from collections.abc import Callable
 
 import pytest
 from botocore.exceptions import ClientError
 
-from cluster import NodeEnded, until
+from cluster import Cluster, NodeEnded, until
 from content import CHUNK, EXTENT, KIB, MIB, data
 from load import Load
 
@@ -166,6 +167,32 @@ def test_disks_are_added_retired_moved_and_missed_on_a_node_that_has_the_only_co
     configure(node, b, node.folder / "link")
     with pytest.raises(NodeEnded, match="is the same directory as"):
         node.start()
+
+
+def test_reports_count_shared_space_once_and_follow_a_replacement(new_cluster: Callable[[int], Cluster]) -> None:
+    (node,) = new_cluster(1).nodes
+
+    def metadata_bytes() -> int:
+        return int(json.loads(node.cli("disk", "usage", "-o", "json").stdout)["metadata"])
+
+    # A new node has all its metadata in the write-ahead log.
+    until(lambda: metadata_bytes() > 0, 30, lambda: "the write-ahead log is not counted")
+
+    a, b = folders(node, "a", "b")
+    restart(node, a, b)
+    report = json.loads(node.cli("disk", "list", "-o", "json").stdout)
+    size = pytest.approx(disk(node, a)["total"], rel=0.2)
+    assert report["total"] == size and sum(it["total"] for it in report["media"]) == size
+
+    a.rename(node.folder / "pulled")
+    until(
+        lambda: "has been restored" in finding(node, "DISK_FAILED")["summary"],
+        30,
+        lambda: node.cli("status", check=False).stdout,
+    )
+    a.mkdir()
+    replaced = node.cli("disk", "replace", str(a)).stdout
+    assert replaced.count(f"{a} ") == 1 and "Next:" not in replaced
 
 
 def test_a_capacity_is_a_limit_only_where_that_is_said(new_cluster):

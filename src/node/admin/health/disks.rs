@@ -3,7 +3,7 @@
 
 use crate::admin::status::name_of;
 use crate::disk_watcher::FULL_DIRECTORY;
-use crate::disks::{CAPACITY_STATE, EXCEEDS, REACHED, WORST_DISK};
+use crate::disks::{CAPACITY_STATE, DISKS_RESTORED, EXCEEDS, REACHED, WORST_DISK};
 use quorate_admin::admin_api::{DiskState, Finding, NodeStatus};
 use quorate_cluster::membership::{Liveness, PeerState};
 use quorate_store::{DiskCondition, DiskDetails};
@@ -30,12 +30,12 @@ pub(crate) fn disk_problem(condition: DiskCondition, directory: &str) -> Option<
     let (code, description, next) = match condition {
         DiskCondition::Failed => (
             HealthCode::DiskFailed,
-            "has failed; its data is being restored onto the other disks",
+            "has failed",
             replace_or_retire,
         ),
         DiskCondition::Missing => (
             HealthCode::DiskMissing,
-            "was not found; its data is being restored onto the other disks",
+            "was not found",
             format!(
                 "mount the disk and restart the node; if the disk is lost, {replace_or_retire}"
             ),
@@ -92,12 +92,18 @@ fn disk_finding(peer: &PeerState) -> Option<Finding> {
     let condition = DiskCondition::ALL.into_iter().find(|known| known.name() == condition)?;
     let (DiskProblem { code, description, next }, name) =
         (disk_problem(condition, directory)?, name_of(peer));
-    let more = match count {
+    let is_restored = peer.facts.get(DISKS_RESTORED).is_some_and(|it| !it.is_empty());
+let progress = match condition {
+DiskCondition::Failed | DiskCondition::Missing if is_restored => "; its data has been restored onto the other disks",
+DiskCondition::Failed | DiskCondition::Missing => "; its data is being restored onto the other disks",
+_ => "",
+};
+let more = match count {
         "1" => String::new(),
         count => format!(" ({count} of its disks need attention)"),
     };
     Some(code.finding(
-        format!("disk {directory} of node {name} {description}{more}"),
+        format!("disk {directory} of node {name} {description}{progress}{more}"),
         format!("on node {name}: {next}"),
     ))
 }

@@ -35,7 +35,7 @@ mod roster;
 mod slot;
 mod write;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -60,7 +60,7 @@ use crate::meta::MetaStore;
 use capacity::CapacityLimit;
 use discovery::{DiscoveredDisk, Discovery};
 use quorate_base::env::{Entropy, Tasks, blocking, log};
-use quorate_base::types::{ByteCount, DiskId};
+use quorate_base::types::{ByteCount, DiskId, Medium};
 use roster::{Entry, Role};
 use slot::{Fault, Slot};
 use write::Route;
@@ -330,14 +330,16 @@ impl Disks {
         if let DiskTopology::Single(log) = &self.inner.topology {
             return log.inner.files.disk().space();
         }
-        let mut all = DiskSpace { free: 0, total: 0 };
-        for one in self.writable_logs().iter().filter_map(|log| log.inner.files.disk().space().ok())
-        {
-            all.free = all.free.saturating_add(one.free);
-            all.total = all.total.saturating_add(one.total);
-        }
-        Ok(all)
-    }
+        Ok(combined_space(self.writable_logs())) }
+
+/// Works like [`Disks::space`] for the disks of one medium.
+#[doc(hidden)]
+#[must_use]
+pub fn space_on(&self, medium: Medium) -> DiskSpace {
+let mut logs = self.writable_logs();
+logs.retain(|log| self.medium_of(log.disk()) == medium);
+combined_space(logs)
+}
 
     /// Returns the logs of the online disks.
     fn online_logs(&self) -> Vec<SegmentLog> {
@@ -388,6 +390,21 @@ impl Disks {
         let done = blocking(&self.inner.dependencies.tasks, move || work(&disks)).await;
         done.unwrap_or_else(|| Err(StoreError::Stopping.into()))
     }
+}
+
+/// Iterates over one log of each file system, because its directories share their space.
+fn one_per_file_system(logs: impl IntoIterator<Item = SegmentLog>) -> impl Iterator<Item = SegmentLog> {
+let mut seen = BTreeSet::new();
+logs.into_iter().filter(move |log| log.inner.files.disk().file_system().is_none_or(|it| seen.insert(it)))
+}
+
+fn combined_space(logs: Vec<SegmentLog>) -> DiskSpace {
+let mut all = DiskSpace { free: 0, total: 0 };
+for one in one_per_file_system(logs).filter_map(|log| log.inner.files.disk().space().ok()) {
+all.free = all.free.saturating_add(one.free);
+all.total = all.total.saturating_add(one.total);
+}
+all
 }
 
 impl DisksDependencies {
