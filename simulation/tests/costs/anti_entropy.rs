@@ -434,3 +434,23 @@ fn periodic_check_purges_the_promises_of_an_older_release() {
         assert_eq!(votes(), [0; 3]);
     });
 }
+
+#[test]
+fn journal_expires_while_a_replica_is_down() {
+    let repair = RepairSettings { interval: Duration::from_secs(1), ..options().repair };
+    run(ClusterOptions { repair, ..options() }, async |harness| {
+        let bucket = harness.bucket("expired", Level::Strict).await;
+        harness.put(&bucket, 0..40, 1).await;
+        harness.crash(2);
+        harness.put(&bucket, 20..60, 2).await;
+
+        harness.sleep(60).await;
+        assert!(stored(harness, 0, Family::Local, JOURNAL).len() >= 40);
+        harness.sleep(90).await;
+        assert_eq!(stored(harness, 0, Family::Local, JOURNAL), Rows::new());
+
+        harness.start(2).await;
+        verify(harness).await;
+        assert_replicas_hold(harness, 60, "the returned replica is behind");
+    });
+}

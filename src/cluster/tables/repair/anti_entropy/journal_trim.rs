@@ -1,8 +1,8 @@
 //! Removal of the journal entries that no exchange needs anymore.
 //!
-//! An entry expires once all replicas were verified after its change. While a replica is down, the
-//! journal therefore grows by at most one entry for each changed row. The removal takes no row
-//! locks, because the loss of an entry that was rewritten at that moment costs at most a scan.
+//! An entry expires once all replicas were verified after its change. While a replica is down,
+//! entries expire by age instead, and the replica's return then costs a scan. The removal takes no
+//! row locks, because the loss of an entry that was rewritten at that moment costs no more.
 
 use bytes::Bytes;
 
@@ -14,13 +14,17 @@ use crate::tables::replica::replica_set::ReplicaSet;
 use crate::tables::replica::table::TableId;
 use quorate_base::env::UnixMillis;
 use quorate_base::merkle::LeafSet;
-use quorate_base::ring::{Layout, Partition};
+use quorate_base::ring::{Layout, Partition, Token};
 use quorate_store::{Batch, Family, MetaStore, StoreError};
 
 use super::service::Repair;
 
 /// The number of entries that are examined for one commit.
 const PAGE_ENTRIES: usize = 1_024;
+
+/// The number of repair intervals for which an unverified entry is retained, which is 12 hours by
+/// default. The entry is removed before it is twice as old.
+const RETENTION_INTERVALS: u32 = 72;
 
 /// The result of examining a page of entries.
 struct TrimPage {
@@ -76,8 +80,20 @@ impl Repair {
         let verified = self.verifications.inspect(partition, |state| state?.full);
         // A purge also verifies the rows, even if object data is lost.
         let verified = verified.unwrap_or_default().max(self.purged(partition));
-        UnixMillis(verified.millis().saturating_sub(CLOCK_DRIFT_MAX.as_secs() * 1_000))
-    }
+        let verified = verified.millis().saturating_sub(CLOCK_DRIFT_MAX.as_secs() * 1_000);
+UnixMillis(verified.max(self.retention_cutoff(partition)))
+}
+
+/// Returns the time, in Unix milliseconds, before which even unverified entries have expired. A
+/// trim reads all entries, so this time advances only once per retention period, and in a
+/// different phase for each partition.
+fn retention_cutoff(&self, partition: Partition) -> u64 {
+let period = self.settings.interval.saturating_mul(RETENTION_INTERVALS);
+let period = u64::try_from(period.as_millis()).unwrap_or(u64::MAX).max(1);
+let phase = Token::of(&partition.to_be_bytes()).0 as u64 % period;
+let latest = self.context().clock.wall().0.saturating_sub(period);
+latest.saturating_sub(latest.saturating_add(phase) % period)
+}
 
     /// Removes the entries from before `cutoff`, and returns the time of the oldest other entry.
     async fn trim_partition(
