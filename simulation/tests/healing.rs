@@ -3,6 +3,7 @@
 
 mod absence;
 mod out_members;
+mod reserved_slots;
 mod widening;
 
 use std::ops::Range;
@@ -401,6 +402,12 @@ fn zone_outage_marks_no_member_out_even_when_it_ends_unevenly() {
 #[test]
 fn member_stays_in_if_an_erasure_code_needs_it() {
     with_cluster(4, Some("2+2"), async |harness| {
+        // An earlier release rejects a layout with reserved slots.
+        harness
+            .node(1)
+            .membership
+            .gossip()
+            .publish(facts::REVISION, facts::SCALING_REVISION.to_string());
         harness.cluster.crash(id(4));
 
         harness.assert_held(4, "no_spare_node").await;

@@ -132,7 +132,7 @@ impl BlobContext {
     /// Returns whether the target layout has enough storage nodes for all fragments of `code`.
     pub(super) fn fits_target(&self, code: Code) -> bool {
         let layout = self.coordinator.layout();
-        layout.is_ok_and(|layout| code.fragments() <= layout.target().storage_nodes())
+        layout.is_ok_and(|layout| code.fragments() <= layout.target().slots())
     }
 
     /// Returns whether this node stores the extent and does not suspect it of corruption.

@@ -100,8 +100,10 @@ fn render(report: &DisksOverview) -> String {
         ">Read time",
     ]);
     for DiskOverview { info: disk, medium, slow, read_millis } in &report.disks {
-        let is_former = disk.state == DiskCondition::Retiring && report.disks.iter().any(|it| it.info.folder == disk.folder && it.info.id != disk.id);
-table.row([ format!("{}{}", disk.folder, if is_former { " (former disk)" } else { "" }),
+        let is_former = disk.state == DiskCondition::Retiring
+            && report.disks.iter().any(|it| it.info.folder == disk.folder && it.info.id != disk.id);
+        table.row([
+            format!("{}{}", disk.folder, if is_former { " (former disk)" } else { "" }),
             format!("{}{}", disk.state.name(), if *slow { " (slow)" } else { "" }),
             or_dash(disk.held),
             or_dash(disk.free),

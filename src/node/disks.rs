@@ -71,9 +71,11 @@ pub(super) fn disk_directories(configured: &NodeConfig) -> DiskDirectories {
 }
 
 fn are_offline_disks_restored(disks: &[DiskDetails]) -> bool {
-let is_offline = |disk: &&DiskDetails| matches!(disk.condition, DiskCondition::Failed | DiskCondition::Missing);
-let mut offline = disks.iter().filter(is_offline).peekable();
-offline.peek().is_some() && offline.all(|disk| disk.extents_left == Some(0))
+    let is_offline = |disk: &&DiskDetails| {
+        matches!(disk.condition, DiskCondition::Failed | DiskCondition::Missing)
+    };
+    let mut offline = disks.iter().filter(is_offline).peekable();
+    offline.peek().is_some() && offline.all(|disk| disk.extents_left == Some(0))
 }
 
 fn update_metrics(disks: &[DiskDetails]) {
@@ -146,8 +148,8 @@ impl Node {
         if is_capacity_absolute || disks.are_several() {
             self.membership.gossip().publish(CAPACITY_STATE, capacity_state.to_owned());
             let restored = if are_offline_disks_restored(&details) { "yes" } else { "" };
-self.membership.gossip().publish(DISKS_RESTORED, restored.to_owned());
-self.membership.gossip().publish(WORST_DISK, worst_disk_gossip_value(&details));
+            self.membership.gossip().publish(DISKS_RESTORED, restored.to_owned());
+            self.membership.gossip().publish(WORST_DISK, worst_disk_gossip_value(&details));
         }
     }
 }

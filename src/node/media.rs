@@ -112,10 +112,10 @@ impl Node {
             ..MediumUsage::default()
         });
         for usage in &mut media {
-let space = disks.space_on(usage.medium);
-(usage.total, usage.free) = (ByteCount(space.total), ByteCount(space.free));
-}
-for disk in disks.facts() {
+            let space = disks.space_on(usage.medium);
+            (usage.total, usage.free) = (ByteCount(space.total), ByteCount(space.free));
+        }
+        for disk in disks.facts() {
             let stats = disk.figures.unwrap_or_default();
             let is_in_service = matches!(disk.condition, DiskCondition::Ok | DiskCondition::Full);
             media[disks.medium_in(&disk.folder) as usize].absorb(&MediumUsage {

@@ -54,9 +54,11 @@ pub trait Disk: Send + Sync + 'static {
     /// Returns an error if the system call fails.
     fn space(&self) -> Result<DiskSpace, StoreError>;
 
-/// Returns a number that all directories on the same file system share, if it is known.
-#[doc(hidden)]
-fn file_system(&self) -> Option<u64> { None }
+    /// Returns a number that all directories on the same file system share, if it is known.
+    #[doc(hidden)]
+    fn file_system(&self) -> Option<u64> {
+        None
+    }
 
     /// Returns the path of this directory, for use in messages.
     fn location(&self) -> std::path::PathBuf {

@@ -396,9 +396,11 @@ pub trait MetaStore: Send + Sync + 'static {
     /// Returns size statistics for `/metrics`.
     fn figures(&self) -> MetaStats;
 
-/// Returns the size of the write-ahead log, which [`MetaStats::disk_bytes`] excludes.
-#[doc(hidden)]
-fn log_bytes(&self) -> u64 { 0 }
+    /// Returns the size of the write-ahead log, which [`MetaStats::disk_bytes`] excludes.
+    #[doc(hidden)]
+    fn log_bytes(&self) -> u64 {
+        0
+    }
 
     /// Updates the gauges that are specific to this storage engine.
     fn update_metrics(&self) {}

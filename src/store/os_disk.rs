@@ -32,7 +32,8 @@ const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// A [`Disk`] backed by a directory. The directory stays locked until the last handle is dropped.
 pub struct OsDisk {
     path: PathBuf,
-    directory: File, device: Option<u64>,
+    directory: File,
+    device: Option<u64>,
     activity: Arc<DiskActivity>,
 }
 
@@ -53,7 +54,7 @@ impl OsDisk {
             .map_err(|error| StoreError::io("write to the data directory", path, &error.into()))?;
         retry_while_locked(|| lock(&directory, path))?;
         let device = directory.metadata().ok().map(|metadata| metadata.dev());
-Ok(Self { path: path.to_owned(), directory, device, activity: Arc::default() })
+        Ok(Self { path: path.to_owned(), directory, device, activity: Arc::default() })
     }
 
     fn file_path(&self, name: &str) -> Result<PathBuf, StoreError> {
@@ -121,9 +122,11 @@ impl Disk for OsDisk {
         self.directory.sync_all().map_err(|error| stopped(&self.path, &error))
     }
 
-    fn file_system(&self) -> Option<u64> { self.device }
+    fn file_system(&self) -> Option<u64> {
+        self.device
+    }
 
-fn space(&self) -> Result<DiskSpace, StoreError> {
+    fn space(&self) -> Result<DiskSpace, StoreError> {
         let stats = rustix::fs::fstatvfs(&self.directory)
             .map_err(|error| StoreError::io("measure", &self.path, &error.into()))?;
         let blocks = usable_blocks(stats.f_blocks, stats.f_bfree, stats.f_bavail);

@@ -311,12 +311,12 @@ impl MetaStore for RocksMeta {
     }
 
     fn log_bytes(&self) -> u64 {
-let files = std::fs::read_dir(self.database.path()).into_iter().flatten().flatten();
-let logs = files.filter(|file| file.path().extension().is_some_and(|it| it == "log"));
-logs.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
-}
+        let files = std::fs::read_dir(self.database.path()).into_iter().flatten().flatten();
+        let logs = files.filter(|file| file.path().extension().is_some_and(|it| it == "log"));
+        logs.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
+    }
 
-fn figures(&self) -> MetaStats {
+    fn figures(&self) -> MetaStats {
         let sum = |property| sum_property(&self.database, property);
         MetaStats {
             memtable_bytes: u64::try_from(self.buffers.get_usage()).unwrap_or(u64::MAX),

@@ -24,9 +24,13 @@ impl Topology {
                  member; 'quorate repair pause' stops its transfers";
             return Err(TopologyError::Refused(reason.to_owned()));
         }
-        let plan = self.plan_for_members(layout, layout.course().origin.clone())?;
-        let (is_automatic, out) = (layout.course().automatic, &layout.course().healing.origin_out);
-        Ok(Plan { is_cancellation: true, is_automatic, out: out.clone(), ..plan })
+        let course = layout.course();
+        let plan = self.plan_for_members(
+            layout,
+            course.origin.clone(),
+            course.healing.origin_out.clone(),
+        )?;
+        Ok(Plan { is_cancellation: true, is_automatic: course.automatic, ..plan })
     }
 
     /// Reports the effects of cancelling the running plan.

@@ -291,22 +291,31 @@ impl Topology {
             members.len(),
             self.membership.members_max(),
         )?;
-        self.plan_for_members(layout, members)
+        self.plan_for_members(layout, members, layout.course().healing.out.clone())
     }
 
     /// Builds the plan whose target has these members. Leaving members that are down are abandoned.
+    /// `out` lists the members that are out, or that the plan marks out.
     pub(super) fn plan_for_members(
         &self,
         layout: &Layout,
         members: Vec<Member>,
+        mut out: BTreeMap<NodeId, OutMember>,
     ) -> Result<Plan, TopologyError> {
         let target = layout.next(members.clone()).map_err(|error| self.invalid_layout(&error))?;
         let is_leaving = |member: &&Member| target.member(member.node).is_none();
         let leaving_nodes = layout.members().iter().filter(is_leaving).map(|member| member.node);
         let abandoned = leaving_nodes.filter(|node| !self.is_up(*node)).collect();
         // A member stops being out when it is removed or is given a capacity.
-        let mut out = layout.course().healing.out.clone();
         out.retain(|node, _| target.member(*node).is_some_and(|it| !it.capacity.owns()));
+        // An earlier release rejects a layout with reserved slots.
+        let has_reserved = out.keys().any(|node| layout.has_reserved_slot(*node));
+        let may_reserve = !out.is_empty() && (has_reserved || self.is_upgraded());
+        let buckets = if may_reserve { self.registry.buckets() } else { Vec::new() };
+        let widths: BTreeSet<usize> =
+            buckets.iter().flat_map(|it| &it.settings.codes).map(|it| it.fragments()).collect();
+        let reserve = |width| layout.reserve_slots(&target, width, |node| out.contains_key(&node));
+        let target = widths.into_iter().rev().find_map(reserve).unwrap_or(target);
         Ok(Plan { members, target, abandoned, is_cancellation: false, is_automatic: false, out })
     }
 

@@ -29,7 +29,7 @@ impl Topology {
         let buckets = self.registry.buckets();
         let codes = buckets.iter().flat_map(|bucket| bucket.settings.codes.iter().copied());
         let widest = codes.max_by_key(|code| code.fragments());
-        widest.filter(|code| code.fragments() > target.storage_nodes())
+        widest.filter(|code| code.fragments() > target.slots())
     }
 
     /// Returns this node's re-encoding progress. Pending hints also block the plan, because a
@@ -94,7 +94,7 @@ impl Topology {
         target: &Layout,
         abandoned: &BTreeSet<NodeId>,
     ) -> Option<String> {
-        let shrinks = target.storage_nodes() < layout.storage_nodes();
+        let shrinks = target.slots() < layout.slots();
         let code = self.code_too_wide_for(target).filter(|_| shrinks)?;
         let old = self.membership.gossip().peers().into_iter().find(|peer| {
             (layout.member(peer.node).is_some() || target.member(peer.node).is_some())
@@ -107,7 +107,7 @@ impl Topology {
              {} runs a release that cannot re-encode them, so they could be lost. Upgrade all \
              nodes first",
             code.fragments(),
-            target.storage_nodes(),
+            target.slots(),
             self.name(old.node)
         ))
     }

@@ -54,8 +54,11 @@ impl Topology {
         let has_earlier_member = self.membership.gossip().peers().iter().any(|peer| {
             layout.member(peer.node).is_some() && has_startup_facts(peer) && is_earlier(peer)
         });
+        let has_reserved_slots =
+            layout.members().iter().any(|it| layout.has_reserved_slot(it.node));
         let lacks_layout_features = facts::revision(&newcomer.facts) < facts::LARGE_NODE_REVISION
-            && !(layout.absences().is_empty() && course.splits.shared().is_empty());
+            && (has_reserved_slots
+                || !(layout.absences().is_empty() && course.splits.shared().is_empty()));
         if lacks_layout_features
             || (is_earlier(newcomer) && (has_newer_layout || !has_earlier_member))
         {

@@ -286,3 +286,40 @@ fn fragments_of_a_written_off_member_are_read_after_it_returns() {
         assert!(readable > 0, "no object is decoded from nodes 1 and 4");
     });
 }
+
+#[test]
+fn bodies_of_a_sloppy_bucket_are_freed_after_the_write_off() {
+    with_cluster(4, None, async |harness| {
+        let request =
+            CreateBucket::new("sloppy".parse().unwrap(), OwnerId("o".into()), Level::Eventual);
+        harness.node(1).registry().create_bucket(request).await.unwrap();
+        harness.put_into("sloppy", 0..4).await;
+        harness.cluster.crash(id(4));
+        harness.sleep(12).await;
+        harness.put_into("sloppy", 4..12).await;
+        harness.lose(4).await;
+        harness.write_off(4).await;
+
+        harness.delete("sloppy", 0..12).await;
+        harness.delete(BUCKET, KEYS).await;
+
+        harness.sleep(150).await;
+        for number in 1..=3 {
+            assert_eq!(harness.extents(number).await, 0, "node {number}");
+        }
+    });
+}
+
+#[test]
+fn countdown_of_the_write_off_names_the_running_plan() {
+    with_cluster(4, None, async |harness| {
+        harness.cluster.set_rebuild_after(Duration::from_secs(3_600));
+        harness.cluster.crash(id(4));
+
+        harness.until("the member is out", || harness.is_out(4)).await;
+        assert!(harness.member(4).explanation.unwrap().contains("until the running plan"));
+
+        harness.until("the plan has finished", || !harness.is_moving()).await;
+        assert!(harness.member(4).explanation.unwrap().contains("for another"));
+    });
+}

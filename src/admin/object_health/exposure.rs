@@ -56,7 +56,7 @@ impl Exposure {
 
     /// Returns the worst state in which the outage can leave the data of `bucket`.
     pub(super) fn worst_case(&mut self, bucket: &BucketRecord) -> Availability {
-        let nodes = self.layout.storage_nodes();
+        let nodes = self.layout.slots();
         let codes = &bucket.settings.codes;
         if self.has_offline_range {
             return Availability::Unreadable;

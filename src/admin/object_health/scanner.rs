@@ -297,7 +297,12 @@ impl Scanner {
         let has_unfetchable = monitor.catalog.blobs().unfetchable_extents() > 0;
         self.publish(UNFETCHABLE_FACT, if has_unfetchable { "yes" } else { "" });
         let (mut peers, rebalance) = (monitor.gossip.peers(), layout.course());
-        peers.retain(|peer| layout.member(peer.node).is_some() && !rebalance.is_out(peer.node));
+        // A returned member stores fragments in its reserved slots even while it is out.
+        let stores = |node| {
+            !rebalance.is_out(node)
+                || (!assignment.down().contains(&node) && layout.has_reserved_slot(node))
+        };
+        peers.retain(|peer| layout.member(peer.node).is_some() && stores(peer.node));
         self.durable.duties.observe(monitor.local_node(), layout, &peers);
         if let Err(error) = self.store_state().await {
             log::debug!(%error, "failed to store the state of object health");

@@ -133,10 +133,13 @@ fn report_without(
 }
 
 /// Marks a member out, and returns the layout after all steps that are possible without it.
-fn healed(first: &Layout, factors: &BTreeSet<usize>, out: NodeId) -> Layout {
+/// `width` is the number of fragments of the widest code.
+fn healed(first: &Layout, factors: &BTreeSet<usize>, out: NodeId, width: usize) -> Layout {
     let (mut next, mut members) = (first.successor(), first.members().to_vec());
     members.iter_mut().filter(|it| it.node == out).for_each(|it| it.capacity = Capacity::GATEWAY);
-    next.course.goal = Some(Box::new(first.next(members).unwrap()));
+    let target = first.next(members).unwrap();
+    next.course.goal =
+        Some(Box::new(first.reserve_slots(&target, width, |it| it == out).unwrap_or(target)));
     next.course.healing.out.insert(out, OutMember { capacity: Capacity(100), since: 0 });
     let mut layout = first.succeeded(next).unwrap();
     for _ in 0..STEPS_MAX {
@@ -160,13 +163,30 @@ fn healing_completes_with_any_set_of_replication_factors() {
     {
         let first = Layout::first(cluster, partitions, members(&(1..=nodes).collect())).unwrap();
         let factors = (1..=7).filter(|n| *n == 3 || bits & (1 << (n - 1)) != 0).collect();
-        let layout = healed(&first, &factors, node(1));
+        let layout = healed(&first, &factors, node(1), 0);
 
         let lists = layout
             .ring_partitions()
             .map(|it| [&first, &layout, layout.target()].map(|of| of.preference_list(it)));
         let stuck: Vec<_> = lists.filter(|[_, now, target]| now != target).collect();
         assert!(layout.course().goal.is_none(), "{nodes} nodes, {factors:?}: {stuck:?}");
+    }
+}
+
+#[test]
+fn healing_completes_with_a_reserved_slot() {
+    let (cluster, partitions) =
+        (ClusterId::from_bytes([7; 16]), PartitionCount::new(PARTITIONS).unwrap());
+    for (nodes, bits) in (4..=6_u8).flat_map(|nodes| (0..32).map(move |bits| (nodes, bits))) {
+        let first = Layout::first(cluster, partitions, members(&(1..=nodes).collect())).unwrap();
+        let width = usize::from(nodes);
+        let factors = (1..=5).filter(|n| bits & (1 << (n - 1)) != 0).chain([3, width]).collect();
+
+        let layout = healed(&first, &factors, node(1), width);
+
+        let lists: Vec<_> = layout.ring_partitions().map(|it| layout.preference_list(it)).collect();
+        assert!(layout.course().goal.is_none(), "{nodes} nodes, {factors:?}: {lists:?}");
+        assert!(lists.iter().all(|list| list.fallbacks(width - 1) == [node(1)]), "{lists:?}");
     }
 }
 

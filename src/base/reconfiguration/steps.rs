@@ -265,7 +265,10 @@ impl<'a> NextLayoutBuilder<'a> {
         let replicas_of =
             |list: &[NodeId]| list[..list.len().min(self.max_replication_factor)].to_vec();
         let length_min = self.length_min.min(list.all().len());
+        // A member with a reserved slot is not removed, but must make way too.
+        let leading = list.owners(SWAP_SOURCES).iter().copied().find(|it| self.absent.contains(it));
         let after_demotion = removed
+            .or(leading)
             .filter(|_| self.input.copies.first() < Some(&SWAP_SOURCES))
             .and_then(|node| demote(list.all(), node, wanted.all()));
         let candidates = after_removal.into_iter().chain(after_step).chain(after_demotion);

@@ -11,6 +11,7 @@ use super::placement::{self, PlacementTable, VACANT};
 use super::preference::{LIST_LENGTH_MAX, PreferenceList};
 use super::range_placement::place_ranges;
 use super::rebalance::{Epoch, LayoutDraft, Reassignment, Rebalance, VoterSet};
+use super::replica_placement::BALANCED_SLOTS;
 use super::roster::Roster;
 use super::splits::RangeIndex;
 use super::token::{Partition, PartitionCount};
@@ -363,7 +364,8 @@ impl Layout {
                         "a preference list contains a node that is not a member",
                     ));
                 };
-                if !member.capacity.owns() {
+                let may_be_reserved = slot >= BALANCED_SLOTS && self.version.0 > 1;
+                if !member.capacity.owns() && !may_be_reserved {
                     return Err(LayoutError::Unsound("a preference list contains a gateway"));
                 }
                 if row[..slot].contains(index) {

@@ -8,7 +8,8 @@
 //!
 //! # Invariants
 //! 1. The nodes of a preference list are distinct and have nonzero capacity, so gateways store no
-//!    partitions (tested in `ring::property_tests`).
+//!    partitions (tested in `ring::property_tests`). The only exception is a member that is out and
+//!    has a reserved slot (see `reserved_slots`).
 //! 2. Zone spread takes priority over capacity. The first `n` nodes of a list include at most `L`
 //!    nodes of each zone, and at least `min(nodes of the zone, L - 1)`, where `L` is the smallest
 //!    number with `sum over zones of min(nodes of the zone, L) >= n`. At replication factor 3, the
@@ -36,6 +37,7 @@ mod range_placement;
 mod rebalance;
 mod replica_placement;
 mod report;
+mod reserved_slots;
 mod roster;
 mod share;
 mod shared;

@@ -138,14 +138,13 @@ impl ShardRange {
     }
 
     fn validate(&self, members: &[Member]) -> Result<(), LayoutError> {
-        let is_storage_node = |node: &NodeId| {
-            let index = members.binary_search_by_key(node, |member| member.node);
-            index.is_ok_and(|index| members[index].capacity.owns())
-        };
+        // A new range inherits the reserved slots of its parent, so a node may lack capacity.
+        let is_member =
+            |node: &NodeId| members.binary_search_by_key(node, |member| member.node).is_ok();
         let is_repeated = |(index, node)| self.nodes[..index].contains(node);
         if self.nodes.len() > LIST_LENGTH_MAX
             || !(1..=self.nodes.len()).contains(&usize::from(self.replicas))
-            || !self.nodes.iter().all(is_storage_node)
+            || !self.nodes.iter().all(is_member)
             || self.nodes.iter().enumerate().any(is_repeated)
         {
             return Err(LayoutError::Unsound("a range has an invalid preference list"));

@@ -256,7 +256,7 @@ impl Catalog {
         if extents.len() <= EXTENTS_IN_RECORD_MAX {
             return Ok(BodyLocation::Extents(extents));
         }
-        let nodes = self.coordinator.layout()?.target().storage_nodes();
+        let nodes = self.coordinator.layout()?.target().slots();
         let code = manifest_code(&extents, |code| code.fragments() <= nodes);
         // A manifest is on fast disks only if all its extents are.
         let medium = extents.iter().map(|extent| Medium::of(extent.id)).max().unwrap_or_default();

@@ -59,7 +59,7 @@ impl Catalog {
             None if class.is_cold() => None,
             Some(RedundancyScheme::Copies) | None => return Ok(None),
         };
-        let (placements, nodes) = (self.classes.placements(&layout), layout.storage_nodes());
+        let (placements, nodes) = (self.classes.placements(&layout), layout.slots());
         let both = [&placements.current, &placements.target];
         let code = match configured {
             Some(code) if both.iter().all(|placement| placement.fits(code)) => Some(code),
@@ -96,7 +96,7 @@ impl Catalog {
     pub fn class_faults(&self) -> Vec<ClassFault> {
         let Ok(layout) = self.coordinator.layout() else { return Vec::new() };
         let placements = self.classes.placements(&layout);
-        self.class_faults_in(&layout, &placements.target, layout.storage_nodes())
+        self.class_faults_in(&layout, &placements.target, layout.slots())
     }
 
     /// Checks the settings of `layout`'s members against a cluster that has `placement` and `nodes`

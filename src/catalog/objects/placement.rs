@@ -42,7 +42,7 @@ impl Catalog {
     /// cluster.
     #[must_use]
     pub fn replicas_of(&self, bucket: &BucketRecord) -> u8 {
-        let nodes = self.coordinator.layout().map_or(usize::MAX, |layout| layout.storage_nodes());
+        let nodes = self.coordinator.layout().map_or(usize::MAX, |layout| layout.slots());
         bucket.n.min(u8::try_from(nodes).unwrap_or(u8::MAX))
     }
 

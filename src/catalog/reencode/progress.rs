@@ -28,7 +28,7 @@ pub(super) fn shrinking_plan(layout: &Layout) -> Option<LayoutVersion> {
 
 /// Returns whether `bucket` has ever used a code that does not fit the target layout.
 pub(super) fn may_be_too_wide(layout: &Layout, bucket: &BucketRecord) -> bool {
-    let nodes = layout.target().storage_nodes();
+    let nodes = layout.target().slots();
     bucket.settings.codes.iter().any(|code| code.fragments() > nodes)
 }
 
@@ -73,7 +73,7 @@ impl Catalog {
 
     /// Returns whether all of this node's shards are free of extents that are too wide for `plan`.
     fn is_cleared(&self, layout: &Layout, plan: LayoutVersion) -> bool {
-        let nodes = layout.target().storage_nodes();
+        let nodes = layout.target().slots();
         let is_wide = |code: &Code| code.fragments() > nodes;
         let is_clear = |shard: ShardSegment| {
             let has_new_wide_extent = self
@@ -145,12 +145,12 @@ impl Catalog {
                     "{stored} need {} storage nodes and {} would remain. Before nodes leave, the plan \
                      re-encodes these objects to {destination}",
                     code.fragments(),
-                    target.storage_nodes()
+                    target.slots()
                 ),
             });
         }
         let known = self.class_faults();
-        let faults = self.class_faults_in(layout, &after, target.storage_nodes());
+        let faults = self.class_faults_in(layout, &after, target.slots());
         let new = faults.iter().filter(|fault| !known.contains(fault));
         notes.extend(new.map(|fault| format!("after the plan, {fault}: {}", fault.remedy())));
         notes

@@ -108,7 +108,7 @@ impl AdminBackend {
     }
 
     pub(super) fn bucket_info(&self, bucket: &BucketRecord) -> BucketInfo {
-        let nodes = self.node.membership.holder().current().map_or(0, |l| l.storage_nodes());
+        let nodes = self.node.membership.holder().current().map_or(0, |l| l.slots());
         let replicas = usize::from(bucket.n).min(nodes.max(1));
         BucketInfo {
             name: bucket.name.to_string(),

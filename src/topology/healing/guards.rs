@@ -71,7 +71,13 @@ pub(super) fn lacks_spare_node(schemes: &Schemes, remaining: usize) -> Option<Ho
         return None;
     }
     let replicas = DEFAULT_REPLICATION_FACTOR;
-    let code = schemes.codes.iter().find(|code| code.fragments() > remaining);
+    // Reserved slots make up for missing nodes. A node that moves up in a list joins again, so the
+    // other remaining nodes must intersect every majority of the code's nodes.
+    let can_reserve = |width| schemes.is_upgraded && remaining > tolerated_failures(width) + 1;
+    let code = schemes
+        .codes
+        .iter()
+        .find(|code| code.fragments() > remaining && !can_reserve(code.fragments()));
     (remaining < replicas)
         .then_some(Hold::NoSpareNode(replicas))
         .or(code.copied().map(Hold::CodeTooWide))
@@ -142,7 +148,12 @@ pub(super) fn plan_involves(layout: &Layout, node: NodeId) -> bool {
 /// Marking out does not itself weaken such a code. The code has a fragment on the failed member in
 /// every partition, so it stopped surviving the loss of a zone when that member failed.
 pub(super) fn weakens_code(layout: &Layout, target: &Layout, schemes: &Schemes) -> Option<Hold> {
-    if schemes.is_upgraded || schemes.codes.is_empty() {
+    if schemes.is_upgraded {
+        // Without its reserved slots, the plan would re-encode all objects with the code.
+        let mut codes = schemes.codes.iter().copied();
+        return codes.find(|code| code.fragments() > target.slots()).map(Hold::CodeTooWide);
+    }
+    if schemes.codes.is_empty() {
         return None;
     }
     let (before, after) = (layout.target().fragment_placement(), target.fragment_placement());

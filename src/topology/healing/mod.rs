@@ -20,6 +20,7 @@
 //! 5. An automatic plan never replaces an operator's plan or discards staged changes.
 //! 6. An automatic plan keeps three replicas and every erasure code in use, keeps their spread over
 //!    zones, and fills no disk beyond 85 %. No bucket's replication factor prevents such a plan.
+//!    If a code needs the member, the member keeps a reserved slot, and is not written off.
 //!
 //! # Failure handling
 //! - *A voter restarts.* Its timers restart from zero. The other voters may still form a majority.

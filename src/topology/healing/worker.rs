@@ -15,7 +15,7 @@ use crate::plan::{Plan, has_startup_facts};
 use crate::proposal::TopologyError;
 use crate::service::Topology;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics, probe};
-use quorate_base::ring::{Layout, LayoutVersion, OutMember};
+use quorate_base::ring::{Layout, LayoutVersion, Member, OutMember};
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::{PeerState, facts};
 
@@ -203,7 +203,7 @@ impl Topology {
             is_repair_paused: self.repair.progress().paused,
         };
         decide(&situation, &|members| {
-            let plan = self.plan_for_members(layout, members).map_err(|it| it.to_string())?;
+            let plan = self.automatic_plan(layout, members).map_err(|it| it.to_string())?;
             match self.dangers(layout, &plan).into_iter().next() {
                 Some(danger) => Err(danger),
                 None => Ok(plan.target),
@@ -211,8 +211,20 @@ impl Topology {
         })
     }
 
+    /// Returns the plan for `members`, which marks out those that lose their capacity.
+    fn automatic_plan(&self, layout: &Layout, members: Vec<Member>) -> Result<Plan, TopologyError> {
+        let since = self.coordinator.context().time_of_day().0;
+        let mut out = layout.course().healing.out.clone();
+        let emptied = members.iter().filter(|it| !it.capacity.owns());
+        let before = emptied.filter_map(|it| layout.target().member(it.node));
+        for member in before.filter(|it| it.capacity.owns()) {
+            out.insert(member.node, OutMember { capacity: member.capacity, since });
+        }
+        Ok(Plan { is_automatic: true, ..self.plan_for_members(layout, members, out)? })
+    }
+
     fn schemes(&self, layout: &Layout) -> Schemes {
-        let (buckets, nodes) = (self.registry.buckets(), layout.storage_nodes());
+        let (buckets, nodes) = (self.registry.buckets(), layout.slots());
         let codes = buckets.iter().flat_map(|bucket| bucket.settings.codes.iter().copied());
         Schemes {
             factors: self.replication_factors(),
@@ -229,12 +241,7 @@ impl Topology {
         layout: &Layout,
         decision: &Decision,
     ) -> Result<(), TopologyError> {
-        let plan = self.plan_for_members(layout, decision.members(layout))?;
-        let mut plan = Plan { is_automatic: true, ..plan };
-        let since = self.coordinator.context().time_of_day().0;
-        for member in decision.mark_out.iter().filter_map(|node| layout.target().member(*node)) {
-            plan.out.insert(member.node, OutMember { capacity: member.capacity, since });
-        }
+        let plan = self.automatic_plan(layout, decision.members(layout))?;
         let marked = decision.mark_out.iter().map(|node| format!("mark {} out", self.name(*node)));
         let taken = decision.take_in.iter().map(|node| format!("take {} in", self.name(*node)));
         let next = self.start_plan(layout, plan, marked.chain(taken).collect())?;

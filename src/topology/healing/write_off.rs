@@ -53,6 +53,13 @@ impl Topology {
         out: &OutMember,
     ) -> Result<Duration, &'static str> {
         let delay = self.healer.state.lock().rebuild_after;
+        // The member is still a replica, so it must receive every tombstone.
+        if layout.has_reserved_slot(node) {
+            return Err(
+                "an erasure code needs more nodes than remain; objects with that code lack a \
+                 fragment until the node returns or is replaced",
+            );
+        }
         if delay.is_zero() {
             return Err("repair.rebuild_after is 0s");
         }
@@ -171,6 +178,10 @@ impl Topology {
             )
         } else {
             let until = match self.until_write_off(layout, node, out) {
+                Ok(left) if layout.member(node).is_some_and(|it| it.capacity.owns()) => format!(
+                    "until the running plan has finished, and for at least {}",
+                    rounded_up(left)
+                ),
                 Ok(left) => format!("for another {}", rounded_up(left)),
                 Err(reason) => format!("because {reason}"),
             };

@@ -28,11 +28,7 @@ pub(crate) fn disk_problem(condition: DiskCondition, directory: &str) -> Option<
          the disk with 'quorate disk retire {directory}'"
     );
     let (code, description, next) = match condition {
-        DiskCondition::Failed => (
-            HealthCode::DiskFailed,
-            "has failed",
-            replace_or_retire,
-        ),
+        DiskCondition::Failed => (HealthCode::DiskFailed, "has failed", replace_or_retire),
         DiskCondition::Missing => (
             HealthCode::DiskMissing,
             "was not found",
@@ -93,12 +89,16 @@ fn disk_finding(peer: &PeerState) -> Option<Finding> {
     let (DiskProblem { code, description, next }, name) =
         (disk_problem(condition, directory)?, name_of(peer));
     let is_restored = peer.facts.get(DISKS_RESTORED).is_some_and(|it| !it.is_empty());
-let progress = match condition {
-DiskCondition::Failed | DiskCondition::Missing if is_restored => "; its data has been restored onto the other disks",
-DiskCondition::Failed | DiskCondition::Missing => "; its data is being restored onto the other disks",
-_ => "",
-};
-let more = match count {
+    let progress = match condition {
+        DiskCondition::Failed | DiskCondition::Missing if is_restored => {
+            "; its data has been restored onto the other disks"
+        }
+        DiskCondition::Failed | DiskCondition::Missing => {
+            "; its data is being restored onto the other disks"
+        }
+        _ => "",
+    };
+    let more = match count {
         "1" => String::new(),
         count => format!(" ({count} of its disks need attention)"),
     };

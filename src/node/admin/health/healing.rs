@@ -20,7 +20,7 @@ pub(crate) fn finding(member: &HealingMember) -> Option<Finding> {
     member.out_since_unix_ms?;
     Some(match member.liveness {
         Liveness::Down => HealthCode::NodeOut.finding(
-            format!("node {name} is marked out, so other nodes store its data{explanation}"),
+            format!("node {name} is marked out, so other nodes store its replicas{explanation}"),
             format!("start node {name}; if it will not return, run: quorate node remove {name}"),
         ),
         Liveness::Up => HealthCode::NodeOut.finding(

@@ -330,16 +330,17 @@ impl Disks {
         if let DiskTopology::Single(log) = &self.inner.topology {
             return log.inner.files.disk().space();
         }
-        Ok(combined_space(self.writable_logs())) }
+        Ok(combined_space(self.writable_logs()))
+    }
 
-/// Works like [`Disks::space`] for the disks of one medium.
-#[doc(hidden)]
-#[must_use]
-pub fn space_on(&self, medium: Medium) -> DiskSpace {
-let mut logs = self.writable_logs();
-logs.retain(|log| self.medium_of(log.disk()) == medium);
-combined_space(logs)
-}
+    /// Works like [`Disks::space`] for the disks of one medium.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn space_on(&self, medium: Medium) -> DiskSpace {
+        let mut logs = self.writable_logs();
+        logs.retain(|log| self.medium_of(log.disk()) == medium);
+        combined_space(logs)
+    }
 
     /// Returns the logs of the online disks.
     fn online_logs(&self) -> Vec<SegmentLog> {
@@ -393,18 +394,21 @@ combined_space(logs)
 }
 
 /// Iterates over one log of each file system, because its directories share their space.
-fn one_per_file_system(logs: impl IntoIterator<Item = SegmentLog>) -> impl Iterator<Item = SegmentLog> {
-let mut seen = BTreeSet::new();
-logs.into_iter().filter(move |log| log.inner.files.disk().file_system().is_none_or(|it| seen.insert(it)))
+fn one_per_file_system(
+    logs: impl IntoIterator<Item = SegmentLog>,
+) -> impl Iterator<Item = SegmentLog> {
+    let mut seen = BTreeSet::new();
+    logs.into_iter()
+        .filter(move |log| log.inner.files.disk().file_system().is_none_or(|it| seen.insert(it)))
 }
 
 fn combined_space(logs: Vec<SegmentLog>) -> DiskSpace {
-let mut all = DiskSpace { free: 0, total: 0 };
-for one in one_per_file_system(logs).filter_map(|log| log.inner.files.disk().space().ok()) {
-all.free = all.free.saturating_add(one.free);
-all.total = all.total.saturating_add(one.total);
-}
-all
+    let mut all = DiskSpace { free: 0, total: 0 };
+    for one in one_per_file_system(logs).filter_map(|log| log.inner.files.disk().space().ok()) {
+        all.free = all.free.saturating_add(one.free);
+        all.total = all.total.saturating_add(one.total);
+    }
+    all
 }
 
 impl DisksDependencies {

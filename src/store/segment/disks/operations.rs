@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::one_per_file_system;
 use super::Disks;
 use super::discovery::{
     DirectoryContents, DiscoveredDisk, examine, initialize_disk, read_label, remove_segments,
 };
+use super::one_per_file_system;
 use super::roster::{self, Entry, Role};
 use super::slot::Slot;
 use crate::error::StoreError;
@@ -71,7 +71,8 @@ impl Disks {
         let slot = self.find_slot(name)?;
         let live_bytes = slot.online_log().map(|log| log.figures().live_bytes);
         let others = self.writable_logs().into_iter().filter(|log| log.disk() != slot.id);
-        let free_space = one_per_file_system(others).map(|log| log.inner.headroom.available(WriteSource::Repair));
+        let free_space = one_per_file_system(others)
+            .map(|log| log.inner.headroom.available(WriteSource::Repair));
         let free_space = free_space.fold(0, u64::saturating_add);
         if !self.are_several() || live_bytes.is_some_and(|live_bytes| live_bytes >= free_space) {
             let (live_bytes, free_space) =

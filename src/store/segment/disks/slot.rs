@@ -149,13 +149,16 @@ impl Slot {
 /// Corrects the status of the disks whose directory now holds a replacement. Their faults no longer
 /// apply to that directory, and they are omitted once nothing remains to be restored.
 fn describe_replaced_disks(slots: &[Slot], all: &mut Vec<DiskDetails>) {
-all.retain_mut(|old| {
-let is_replaced = old.condition == DiskCondition::Retiring && slots.iter().any(|new| new.entry.role == Role::InUse && new.entry.directory == old.folder);
-if is_replaced {
-old.reason = Some("the disk was replaced, and its data is being restored".to_owned());
-}
-!is_replaced || old.extents_left != Some(0)
-});
+    all.retain_mut(|old| {
+        let is_replaced = old.condition == DiskCondition::Retiring
+            && slots
+                .iter()
+                .any(|new| new.entry.role == Role::InUse && new.entry.directory == old.folder);
+        if is_replaced {
+            old.reason = Some("the disk was replaced, and its data is being restored".to_owned());
+        }
+        !is_replaced || old.extents_left != Some(0)
+    });
 }
 
 impl Disks {
@@ -179,7 +182,7 @@ impl Disks {
             .map(|slot| slot.facts(&dependencies.folders))
             .collect();
         describe_replaced_disks(&slots, &mut all);
-for home in all.iter_mut().filter(|facts| facts.id == Some(dependencies.home_id)) {
+        for home in all.iter_mut().filter(|facts| facts.id == Some(dependencies.home_id)) {
             // The metadata store is on this disk, so its space is reported even if its log has
             // stopped.
             home.space = dependencies.home.space().ok();

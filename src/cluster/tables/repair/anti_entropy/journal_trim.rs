@@ -81,19 +81,19 @@ impl Repair {
         // A purge also verifies the rows, even if object data is lost.
         let verified = verified.unwrap_or_default().max(self.purged(partition));
         let verified = verified.millis().saturating_sub(CLOCK_DRIFT_MAX.as_secs() * 1_000);
-UnixMillis(verified.max(self.retention_cutoff(partition)))
-}
+        UnixMillis(verified.max(self.retention_cutoff(partition)))
+    }
 
-/// Returns the time, in Unix milliseconds, before which even unverified entries have expired. A
-/// trim reads all entries, so this time advances only once per retention period, and in a
-/// different phase for each partition.
-fn retention_cutoff(&self, partition: Partition) -> u64 {
-let period = self.settings.interval.saturating_mul(RETENTION_INTERVALS);
-let period = u64::try_from(period.as_millis()).unwrap_or(u64::MAX).max(1);
-let phase = Token::of(&partition.to_be_bytes()).0 as u64 % period;
-let latest = self.context().clock.wall().0.saturating_sub(period);
-latest.saturating_sub(latest.saturating_add(phase) % period)
-}
+    /// Returns the time, in Unix milliseconds, before which even unverified entries have expired. A
+    /// trim reads all entries, so this time advances only once per retention period, and in a
+    /// different phase for each partition.
+    fn retention_cutoff(&self, partition: Partition) -> u64 {
+        let period = self.settings.interval.saturating_mul(RETENTION_INTERVALS);
+        let period = u64::try_from(period.as_millis()).unwrap_or(u64::MAX).max(1);
+        let phase = Token::of(&partition.to_be_bytes()).0 as u64 % period;
+        let latest = self.context().clock.wall().0.saturating_sub(period);
+        latest.saturating_sub(latest.saturating_add(phase) % period)
+    }
 
     /// Removes the entries from before `cutoff`, and returns the time of the oldest other entry.
     async fn trim_partition(
