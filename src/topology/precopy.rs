@@ -21,6 +21,14 @@ use super::service::Topology;
 /// The number of partitions that are copied concurrently.
 pub(super) const CONCURRENT_COPIES: usize = 4;
 
+/// The number of ranges that are copied concurrently for a widening. Most of them are small, so
+/// round trips dominate their copy.
+const CONCURRENT_WIDENINGS: usize = 16;
+
+/// The time for which the copies of a widening continue although the layout has changed. Each step
+/// of a plan is a new layout, and restarting for each one would leave the next step few ranges.
+const WIDENING_SLICE: Duration = Duration::from_secs(1);
+
 /// The time after which a completed copy is refreshed.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -79,18 +87,13 @@ impl Topology {
             let replicas = |layout: &Layout| layout.range(partition).map(|range| range.replicas);
             replicas(layout.target()) > replicas(&layout)
         };
-        due.sort_by_cached_key(|(it, _)| {
-            let is_first = !self.state.lock().precopied.contains_key(it);
-            Reverse((is_first && widens(*it), order.urgency(*it)))
-        });
-        for batch in due.chunks(CONCURRENT_COPIES) {
-            let passes =
-                batch.iter().map(|(partition, from)| self.precopy_partition(*partition, *from));
-            let result = join_all(passes).await;
-            for ((partition, _), result) in batch.iter().zip(result) {
-                self.record_precopy(*partition, result);
-            }
-            if self.coordinator.layout().is_ok_and(|now| !Arc::ptr_eq(&now, &layout)) {
+        due.sort_by_key(|(it, _)| Reverse(order.urgency(*it)));
+let (widened, due): (Vec<_>, Vec<_>) = due.into_iter().partition(|(it, _)| widens(*it) && !self.state.lock().precopied.contains_key(it));
+if !self.precopy_widened(&layout, &widened).await {
+ return NextStep::now();
+}
+for batch in due.chunks(CONCURRENT_COPIES) {
+            self.precopy_batch(batch).await; if self.is_superseded(&layout) {
                 // The layout changed, so some of these partitions may now be assigned.
                 return NextStep::now();
             }
@@ -98,7 +101,38 @@ impl Topology {
         next.within(RETRY_DELAY)
     }
 
-    /// Returns false while this node has rows from before it was marked out that must be dealt with
+    /// Makes the first copy of ranges that gain replicas. Returns false if the layout has changed
+/// meanwhile, in which case ranges may remain.
+async fn precopy_widened(&self, layout: &Arc<Layout>, ranges: &[(Partition, Option<NodeId>)]) -> bool {
+ let clock = &self.coordinator.context().clock;
+ let started_at = clock.monotonic();
+ for batch in ranges.chunks(CONCURRENT_WIDENINGS) {
+  let Ok(current) = self.coordinator.layout() else { return false };
+// A copy resets the purge watermark, so it must not run once this node is a replica.
+let is_unassigned = |(it, _): &(Partition, _)| {
+ current.range(*it).is_some_and(|range| !range.replica_nodes().contains(&self.me()))
+};
+let may_continue = clock.monotonic().since(started_at) < WIDENING_SLICE
+ && current.course().history == layout.course().history && current.absences() == layout.absences() && batch.iter().all(is_unassigned);
+if !may_continue && !Arc::ptr_eq(&current, layout) { return false; }
+self.precopy_batch(batch).await;
+}
+ ranges.is_empty() || !self.is_superseded(layout)
+}
+
+async fn precopy_batch(&self, batch: &[(Partition, Option<NodeId>)]) {
+ let passes = batch.iter().map(|(partition, from)| self.precopy_partition(*partition, *from));
+ let results = join_all(passes).await;
+ for ((partition, _), result) in batch.iter().zip(results) {
+  self.record_precopy(*partition, result);
+ }
+}
+
+fn is_superseded(&self, layout: &Arc<Layout>) -> bool {
+ self.coordinator.layout().is_ok_and(|current| !Arc::ptr_eq(&current, layout))
+}
+
+/// Returns false while this node has rows from before it was marked out that must be dealt with
     /// first.
     fn may_copy(&self, layout: &Layout, partition: Partition) -> bool {
         // The second join cannot start until a first replica that is out has been replaced.
@@ -179,7 +213,8 @@ impl Topology {
         let Some(from) = from else { return Ok(PrecopyResult::Complete) };
         let waiting_for_bytes =
             || Ok(PrecopyResult::Incomplete("waiting for extent data to be fetched".to_owned()));
-        if self.blobs.fetcher().has_untried_fetches(partition).await? {
+        let has_extents = !partition.is_range();
+if has_extents && self.blobs.fetcher().has_untried_fetches(partition).await? {
             return waiting_for_bytes();
         }
         let status = Arc::clone(self.coordinator.replica().standings());
@@ -190,10 +225,7 @@ impl Topology {
         // Allow no missing extents on the first pass, because a few extents per partition may be
         // the entire data set.
         let is_first = self.state.lock().copied_once.insert(partition);
-        if self
-            .blobs
-            .fetcher()
-            .recoverable_backlog_exceeds(partition, if is_first { 0 } else { MISSING_EXTENTS_MAX })
+        if has_extents && self.blobs.fetcher().recoverable_backlog_exceeds(partition, if is_first { 0 } else { MISSING_EXTENTS_MAX })
             .await?
         {
             return waiting_for_bytes();

@@ -35,19 +35,19 @@ impl Drop for Invalidation<'_> {
 }
 
 impl Repair {
-    /// Recomputes the leaves of a table's partition from its rows and corrects those that are
-    /// wrong. Returns the number of corrections, not counting those that a split explains.
-    pub(super) async fn recompute_leaves(
-        &self,
-        partition: Partition,
-        table: TableId,
-    ) -> Result<usize, ReplicationError> {
-        let _guard = self.leaf_lock.lock().await;
-        let keys = self.scope(partition)?.keys(table);
-        let wrong = self
-            .rows()
-            .scan_with(move |meta| local::compute_corrections(meta, (partition, table), &keys));
-        let wrong = wrong.await?;
+    /// Recomputes the leaves of a partition in `tables` from its rows and corrects those that are
+/// wrong. Returns the number of corrections, not counting those that a split explains.
+pub(super) async fn recompute_leaves(&self, partition: Partition, tables: &[TableId]) -> Result<usize, ReplicationError> {
+let _guard = self.leaf_lock.lock().await;
+let (scope, tables) = (self.scope(partition)?, tables.to_vec());
+let wrong = self.rows().scan_with(move |meta| {
+ let mut wrong = Vec::new();
+ for table in tables {
+  wrong.extend(local::compute_corrections(meta, (partition, table), &scope.keys(table))?);
+ }
+ Ok(wrong)
+});
+let wrong = wrong.await?;
         let count = wrong.len();
         let _invalidation = Invalidation(&self.coordinator.replica().activity, partition);
         if count > 0 {
@@ -66,7 +66,7 @@ impl Repair {
         partition: Partition,
         table: TableId,
     ) -> Result<(), ReplicationError> {
-        let wrong = self.recompute_leaves(partition, table).await?;
+        let wrong = self.recompute_leaves(partition, &[table]).await?;
         if wrong > 0 {
             log::warn!(
                 %partition,
@@ -89,7 +89,7 @@ impl Repair {
         if let Ok(layout) = self.coordinator.layout() {
             for partition in layout.all_partitions() {
                 for table in TableId::SHARDED {
-                    self.recompute_leaves(partition, table).await?;
+                    self.recompute_leaves(partition, &[table]).await?;
                 }
                 self.pause_for(Duration::ZERO).await;
             }

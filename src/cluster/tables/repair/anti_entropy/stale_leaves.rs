@@ -52,17 +52,17 @@ impl Repair {
             return Ok(true);
         }
         let active = self.coordinator.layout()?.version();
-        let (due, early): (Vec<(Partition, LayoutVersion)>, Vec<_>) =
+        let (mut due, early): (Vec<(Partition, LayoutVersion)>, Vec<_>) =
             marks.into_iter().partition(|(_, version)| *version <= active);
         if !due.is_empty() {
             // Writes that were admitted under the previous bounds changed the parent's leaves.
             self.rows().barrier().await?;
         }
-        for batch in due.chunks(PARTITIONS_PER_COMMIT) {
+        // A new range cannot be widened until its leaves are valid.
+due.sort_by_key(|(partition, _)| !partition.is_range());
+for batch in due.chunks(PARTITIONS_PER_COMMIT) {
             for (partition, _) in batch {
-                for table in TableId::SHARDED {
-                    self.recompute_leaves(*partition, table).await?;
-                }
+                self.recompute_leaves(*partition, &TableId::SHARDED).await?;
             }
             probe::crash_point("leaves recomputed after a split, still marked as stale");
             self.local_status().clear_stale_leaves(batch).await?;
