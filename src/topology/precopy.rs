@@ -88,12 +88,15 @@ impl Topology {
             replicas(layout.target()) > replicas(&layout)
         };
         due.sort_by_key(|(it, _)| Reverse(order.urgency(*it)));
-let (widened, due): (Vec<_>, Vec<_>) = due.into_iter().partition(|(it, _)| widens(*it) && !self.state.lock().precopied.contains_key(it));
-if !self.precopy_widened(&layout, &widened).await {
- return NextStep::now();
-}
-for batch in due.chunks(CONCURRENT_COPIES) {
-            self.precopy_batch(batch).await; if self.is_superseded(&layout) {
+        let (widened, due): (Vec<_>, Vec<_>) = due
+            .into_iter()
+            .partition(|(it, _)| widens(*it) && !self.state.lock().precopied.contains_key(it));
+        if !self.precopy_widened(&layout, &widened).await {
+            return NextStep::now();
+        }
+        for batch in due.chunks(CONCURRENT_COPIES) {
+            self.precopy_batch(batch).await;
+            if self.is_superseded(&layout) {
                 // The layout changed, so some of these partitions may now be assigned.
                 return NextStep::now();
             }
@@ -102,37 +105,46 @@ for batch in due.chunks(CONCURRENT_COPIES) {
     }
 
     /// Makes the first copy of ranges that gain replicas. Returns false if the layout has changed
-/// meanwhile, in which case ranges may remain.
-async fn precopy_widened(&self, layout: &Arc<Layout>, ranges: &[(Partition, Option<NodeId>)]) -> bool {
- let clock = &self.coordinator.context().clock;
- let started_at = clock.monotonic();
- for batch in ranges.chunks(CONCURRENT_WIDENINGS) {
-  let Ok(current) = self.coordinator.layout() else { return false };
-// A copy resets the purge watermark, so it must not run once this node is a replica.
-let is_unassigned = |(it, _): &(Partition, _)| {
- current.range(*it).is_some_and(|range| !range.replica_nodes().contains(&self.me()))
-};
-let may_continue = clock.monotonic().since(started_at) < WIDENING_SLICE
- && current.course().history == layout.course().history && current.absences() == layout.absences() && batch.iter().all(is_unassigned);
-if !may_continue && !Arc::ptr_eq(&current, layout) { return false; }
-self.precopy_batch(batch).await;
-}
- ranges.is_empty() || !self.is_superseded(layout)
-}
+    /// meanwhile, in which case ranges may remain.
+    async fn precopy_widened(
+        &self,
+        layout: &Arc<Layout>,
+        ranges: &[(Partition, Option<NodeId>)],
+    ) -> bool {
+        let clock = &self.coordinator.context().clock;
+        let started_at = clock.monotonic();
+        for batch in ranges.chunks(CONCURRENT_WIDENINGS) {
+            let Ok(current) = self.coordinator.layout() else { return false };
+            // A copy resets the purge watermark, so it must not run once this node is a replica.
+            let is_unassigned = |(it, _): &(Partition, _)| {
+                current.range(*it).is_some_and(|range| !range.replica_nodes().contains(&self.me()))
+            };
+            let may_continue = clock.monotonic().since(started_at) < WIDENING_SLICE
+                && current.course().history == layout.course().history
+                && current.absences() == layout.absences()
+                && batch.iter().all(is_unassigned);
+            if !may_continue && !Arc::ptr_eq(&current, layout) {
+                return false;
+            }
+            self.precopy_batch(batch).await;
+        }
+        ranges.is_empty() || !self.is_superseded(layout)
+    }
 
-async fn precopy_batch(&self, batch: &[(Partition, Option<NodeId>)]) {
- let passes = batch.iter().map(|(partition, from)| self.precopy_partition(*partition, *from));
- let results = join_all(passes).await;
- for ((partition, _), result) in batch.iter().zip(results) {
-  self.record_precopy(*partition, result);
- }
-}
+    async fn precopy_batch(&self, batch: &[(Partition, Option<NodeId>)]) {
+        let passes =
+            batch.iter().map(|(partition, from)| self.precopy_partition(*partition, *from));
+        let results = join_all(passes).await;
+        for ((partition, _), result) in batch.iter().zip(results) {
+            self.record_precopy(*partition, result);
+        }
+    }
 
-fn is_superseded(&self, layout: &Arc<Layout>) -> bool {
- self.coordinator.layout().is_ok_and(|current| !Arc::ptr_eq(&current, layout))
-}
+    fn is_superseded(&self, layout: &Arc<Layout>) -> bool {
+        self.coordinator.layout().is_ok_and(|current| !Arc::ptr_eq(&current, layout))
+    }
 
-/// Returns false while this node has rows from before it was marked out that must be dealt with
+    /// Returns false while this node has rows from before it was marked out that must be dealt with
     /// first.
     fn may_copy(&self, layout: &Layout, partition: Partition) -> bool {
         // The second join cannot start until a first replica that is out has been replaced.
@@ -214,7 +226,7 @@ fn is_superseded(&self, layout: &Arc<Layout>) -> bool {
         let waiting_for_bytes =
             || Ok(PrecopyResult::Incomplete("waiting for extent data to be fetched".to_owned()));
         let has_extents = !partition.is_range();
-if has_extents && self.blobs.fetcher().has_untried_fetches(partition).await? {
+        if has_extents && self.blobs.fetcher().has_untried_fetches(partition).await? {
             return waiting_for_bytes();
         }
         let status = Arc::clone(self.coordinator.replica().standings());
@@ -225,8 +237,15 @@ if has_extents && self.blobs.fetcher().has_untried_fetches(partition).await? {
         // Allow no missing extents on the first pass, because a few extents per partition may be
         // the entire data set.
         let is_first = self.state.lock().copied_once.insert(partition);
-        if has_extents && self.blobs.fetcher().recoverable_backlog_exceeds(partition, if is_first { 0 } else { MISSING_EXTENTS_MAX })
-            .await?
+        if has_extents
+            && self
+                .blobs
+                .fetcher()
+                .recoverable_backlog_exceeds(
+                    partition,
+                    if is_first { 0 } else { MISSING_EXTENTS_MAX },
+                )
+                .await?
         {
             return waiting_for_bytes();
         }

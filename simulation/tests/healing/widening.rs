@@ -118,3 +118,79 @@ fn buckets_leave_shared_ranges_that_do_not_suit_them() {
         harness.assert_readable(KEYS).await;
     });
 }
+
+#[test]
+fn old_and_busy_plain_buckets_have_only_their_own_replicas() {
+    with_cluster(5, None, async |harness| {
+        (1..=5).for_each(|it| harness.node(it).topology.set_sharing_threshold(16));
+        for name in ["coded-0", "coded-1", "quiet", "busy"] {
+            harness.create_bucket(name, 3).await;
+        }
+        for name in ["coded-0", "coded-1"] {
+            harness.register_code(name).await;
+        }
+        harness
+            .until("ranges are shared", || {
+                assert!(harness.has_replicas(BUCKET, 3), "the oldest plain bucket was widened");
+                harness.has_replicas("busy", 5) && !harness.is_moving()
+            })
+            .await;
+
+        harness.put_into("quiet", 1..8).await;
+        // The writes exceed the threshold even if a survey divides them.
+        for _ in 0..30 {
+            harness.put_into("busy", 1..8).await;
+        }
+
+        harness
+            .until("the busy bucket is narrow", || {
+                harness.has_replicas("busy", 3) && !harness.is_moving()
+            })
+            .await;
+        assert!(harness.has_replicas("quiet", 5) && harness.has_replicas("coded-1", 5));
+        harness.assert_readable_in("busy", 1..8).await;
+        harness.register_code("busy").await;
+        harness.until("the busy bucket is wide again", || harness.has_replicas("busy", 5)).await;
+        harness.assert_readable(KEYS).await;
+    });
+}
+
+#[test]
+fn buckets_with_other_factors_share_ranges_through_a_doubling() {
+    with_cluster(5, None, async |harness| {
+        (1..=5).for_each(|it| harness.node(it).topology.set_sharing_threshold(0));
+        let buckets = [("one", 1), ("four", 4), ("plain", 2)];
+        // These objects are inline, so they survive as many failures as their records.
+        let inline = || (1..8).map(|it| 8 * it + 2..8 * it + 3);
+        for (name, n) in buckets {
+            harness.create_bucket(name, n).await;
+            for numbers in inline() {
+                harness.put_into(name, numbers).await;
+            }
+        }
+        for name in ["one", "four"] {
+            harness.register_code(name).await;
+            let is_stable = || !harness.is_moving() && !harness.layout().splits().needs_placement;
+            harness
+                .until("ranges are shared", || harness.has_replicas(name, 5) && is_stable())
+                .await;
+            harness.node(1).topology.stage_doubling().await.unwrap();
+            harness.node(1).topology.commit(DangerPolicy::Refused).await.unwrap();
+            harness.until("the ring has doubled", is_stable).await;
+        }
+
+        harness.create_bucket("later", 1).await;
+        assert!(harness.has_replicas("later", 5) && !harness.is_reported_narrow().await);
+        assert!(harness.has_replicas("plain", 2) && harness.has_replicas(BUCKET, 3));
+        assert_eq!(harness.layout().range_count(), 2 * 8);
+        for numbers in inline() {
+            harness.assert_readable_in("plain", numbers).await;
+        }
+        [4, 5].into_iter().for_each(|it| harness.cluster.crash(id(it)));
+        harness.sleep(10).await;
+        for numbers in inline() {
+            harness.assert_readable_in("one", numbers.clone()).await;
+            harness.assert_readable_in("four", numbers).await;
+        }
+    });
+}

@@ -36,18 +36,26 @@ impl Drop for Invalidation<'_> {
 
 impl Repair {
     /// Recomputes the leaves of a partition in `tables` from its rows and corrects those that are
-/// wrong. Returns the number of corrections, not counting those that a split explains.
-pub(super) async fn recompute_leaves(&self, partition: Partition, tables: &[TableId]) -> Result<usize, ReplicationError> {
-let _guard = self.leaf_lock.lock().await;
-let (scope, tables) = (self.scope(partition)?, tables.to_vec());
-let wrong = self.rows().scan_with(move |meta| {
- let mut wrong = Vec::new();
- for table in tables {
-  wrong.extend(local::compute_corrections(meta, (partition, table), &scope.keys(table))?);
- }
- Ok(wrong)
-});
-let wrong = wrong.await?;
+    /// wrong. Returns the number of corrections, not counting those that a split explains.
+    pub(super) async fn recompute_leaves(
+        &self,
+        partition: Partition,
+        tables: &[TableId],
+    ) -> Result<usize, ReplicationError> {
+        let _guard = self.leaf_lock.lock().await;
+        let (scope, tables) = (self.scope(partition)?, tables.to_vec());
+        let wrong = self.rows().scan_with(move |meta| {
+            let mut wrong = Vec::new();
+            for table in tables {
+                wrong.extend(local::compute_corrections(
+                    meta,
+                    (partition, table),
+                    &scope.keys(table),
+                )?);
+            }
+            Ok(wrong)
+        });
+        let wrong = wrong.await?;
         let count = wrong.len();
         let _invalidation = Invalidation(&self.coordinator.replica().activity, partition);
         if count > 0 {

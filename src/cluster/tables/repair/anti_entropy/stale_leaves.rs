@@ -59,8 +59,8 @@ impl Repair {
             self.rows().barrier().await?;
         }
         // A new range cannot be widened until its leaves are valid.
-due.sort_by_key(|(partition, _)| !partition.is_range());
-for batch in due.chunks(PARTITIONS_PER_COMMIT) {
+        due.sort_by_key(|(partition, _)| !partition.is_range());
+        for batch in due.chunks(PARTITIONS_PER_COMMIT) {
             for (partition, _) in batch {
                 self.recompute_leaves(*partition, &TableId::SHARDED).await?;
             }
