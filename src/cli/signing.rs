@@ -48,13 +48,18 @@ pub(super) struct SigningArgs {
 impl SigningArgs {
     /// Returns an authorization that signs requests with these credentials.
     pub(super) fn authorization(&self) -> Authorization {
+        Authorization::Signature(self.signer())
+    }
+
+    /// Returns a signer with these credentials.
+    pub(super) fn signer(&self) -> Signer {
         let signer = Signer::new(Credentials {
             access_key_id: self.access_key_id.clone(),
             secret_access_key: self.secret_access_key.clone(),
             region: self.region.clone(),
         });
         let session_token = self.session_token.clone().filter(|token| !token.is_empty());
-        Authorization::Signature(signer.with_session_token(session_token))
+        signer.with_session_token(session_token)
     }
 
     /// Returns the TLS trust policy that the flags select.

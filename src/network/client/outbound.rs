@@ -421,6 +421,17 @@ impl Body for Download {
     }
 }
 
+/// Returns a client with its own connection pool and the trust policy of a command-line tool.
+///
+/// # Errors
+/// Returns an error if the trusted certificates cannot be loaded.
+pub fn trusting(
+    trust: &Trust,
+    clock: Arc<dyn Clock>,
+) -> Result<Arc<dyn Outbound>, super::TrustError> {
+    Ok(Arc::new(HyperOutbound::new(trust.tls_config()?, None, Some(CONNECT_TIMEOUT), clock)))
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
