@@ -89,6 +89,11 @@ pub(super) enum BucketCommand {
     },
     /// Import a bucket from another S3 endpoint while clients already use it
     Import(super::bucket_import::ImportArgs),
+    /// Return the objects of a versioned bucket to an earlier time (exit code 1 if a key fails)
+    ///
+    /// The command copies earlier versions through the S3 API, and never deletes a version. Repeat it
+    /// with the same time to resume an interrupted restore.
+    Restore(Box<super::restore::RestoreArgs>),
     /// Delete an empty bucket
     Delete {
         /// Bucket name
@@ -210,6 +215,7 @@ pub(super) async fn run(
         BucketCommand::Import(args) => {
             Box::pin(super::bucket_import::run(admin, args, output)).await
         }
+        BucketCommand::Restore(args) => Box::pin(super::restore::run(&args, output)).await,
         BucketCommand::Delete { name } => {
             admin.call(endpoints::DELETE_BUCKET, [&name], &()).await?;
             Report::formatted(output, &serde_json::json!({ "deleted": name }), |_| {

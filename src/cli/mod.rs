@@ -23,6 +23,7 @@ mod encryption;
 mod endpoints;
 mod export;
 mod health;
+mod help;
 mod hints;
 mod iam_import;
 mod identity;
@@ -44,6 +45,7 @@ mod reencoding;
 mod repair;
 mod replication;
 mod report;
+mod restore;
 mod ring;
 mod secret;
 mod server;
@@ -53,6 +55,7 @@ mod status;
 mod table;
 mod target;
 mod transfers;
+mod upgrade;
 mod value_parsers;
 mod workers;
 
@@ -63,7 +66,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
 
 use quorate_admin::admin_api::AdminError;
 use quorate_base::types::with_causes;
@@ -162,13 +165,16 @@ enum Command {
     Layout(layout::LayoutCommand),
     /// Show each node's progress in the current rebalance
     Transfers(transfers::TransfersArgs),
+    /// Hold an upgrade so that it can be rolled back, show its state, or finalize it
+    #[command(subcommand)]
+    Upgrade(upgrade::UpgradeCommand),
     /// Show pending hinted handoffs (writes held for replicas that were down)
     Hints,
     /// List a node's background workers and their last results
     Workers,
     /// Show which nodes store a key and which version each replica has
     Locate(ring::LocateArgs),
-    /// Create, list, show, configure or delete buckets
+    /// Create, list, show, configure, restore or delete buckets
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
     /// Show, verify or resync the replication of buckets to other S3 endpoints
@@ -223,7 +229,8 @@ enum Command {
 /// Parses the process arguments, runs the command and returns its exit code.
 #[must_use]
 pub fn run() -> ExitCode {
-    let cli = Cli::parse_from(minio::normalize_args(std::env::args_os()));
+    let matches = help::command().get_matches_from(minio::normalize_args(std::env::args_os()));
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     match execute(cli) {
         Ok(report) => {
             // A closed pipe (for example, `| head`) is not a failure.
@@ -281,6 +288,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Disk(command) => disk::run(&admin()?, command, output).await,
         Command::Layout(command) => layout::run(&admin()?, command, output).await,
         Command::Transfers(args) => transfers::run(&admin()?, args, output).await,
+        Command::Upgrade(command) => upgrade::run(&admin()?, command, output).await,
         Command::Hints => hints::run(&admin()?, output).await,
         Command::Workers => workers::run(&admin()?, output).await,
         Command::Locate(args) => ring::locate(&admin()?, args, output).await,

@@ -36,6 +36,10 @@ pub(super) struct ServerArgs {
     /// its disk was lost
     #[arg(long, env = "QUORATE_REBUILD", value_parser = value_parsers::boolean)]
     rebuild: bool,
+    /// Keep the formats of the previous release until 'quorate upgrade finalize'; prefer the
+    /// variable, because the previous release ignores it but may reject the flag
+    #[arg(long, env = "QUORATE_UPGRADE_HOLD", value_parser = value_parsers::boolean)]
+    upgrade_hold: bool,
     #[command(flatten)]
     minio: MinioFlags,
 }
@@ -101,7 +105,7 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
             && (is_dev || (fileless.is_some() && std::io::stdout().is_terminal())),
     };
     let webhooks = MinioVariables::new(relevant_variables(std::env::vars_os())?).webhooks()?;
-    let extras = ServeExtras { extensions, webhooks };
+    let extras = ServeExtras { upgrade_hold: args.upgrade_hold, extensions, webhooks };
     let (ready, is_ready) = oneshot::channel();
     let options = ServeOptions {
         config,

@@ -48,6 +48,7 @@ mod services;
 mod sites;
 mod sizes;
 mod start;
+mod upgrade;
 mod usage_exporter;
 mod vault;
 mod websites;

@@ -99,6 +99,8 @@ pub struct ServeExtras {
     pub extensions: Extensions,
     /// The targets to store before the node reports ready.
     pub webhooks: Vec<Target>,
+    /// Whether to keep the formats of the previous release until the upgrade is finalized.
+    pub upgrade_hold: bool,
 }
 
 /// Runs a node until it receives SIGTERM or SIGINT. SIGHUP reloads the TLS certificate.
@@ -176,6 +178,7 @@ impl RunningNode {
             StoredState::lay(node_environment.clone()).await.context("cannot start the node")?;
         stored_state.previous_secret =
             secrets.previous.as_ref().map(|it| it.derive(STORED_SECRETS));
+        stored_state.revision.is_hold_requested = extras.upgrade_hold;
         stored_state.media = MediaSettings::of(&extras.extensions);
         warn_about_overrides(&config.node, &stored_state);
         let (transport, gossip) = join_gossip(&config, &secrets, &stored_state).await?;

@@ -38,7 +38,7 @@ pub(super) fn start_background_work(config: &Config, node: &Arc<Node>) -> anyhow
     node.start_packing(config.packing.settings());
     node.start_notifier(config);
     node.start_key_expiry();
-    node.workers.start([node.usage_exporter()]);
+    node.workers.start([node.usage_exporter(), node.upgrade_worker()]);
     node.start_importer();
     if let Some(vault) = VaultClient::of(&config.vault, node)? {
         node.workers.start([vault.watcher()]);

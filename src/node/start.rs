@@ -41,6 +41,7 @@ use super::media::MediaSettings;
 use super::peers::GossipPeerView;
 use super::rpc_dispatcher::RpcDispatcher;
 use super::sizes;
+use super::upgrade::LocalRevision;
 
 /// The default replication factor of a bucket.
 pub(super) const DEFAULT_REPLICATION_FACTOR: usize = 3;
@@ -166,6 +167,8 @@ pub struct StoredState {
     /// The settings for media, which the exported [`NodeSettings`] cannot hold.
     #[doc(hidden)]
     pub media: MediaSettings,
+    /// The request to hold an upgrade.
+    pub(super) revision: LocalRevision,
 }
 
 impl StoredState {
@@ -219,6 +222,7 @@ impl StoredState {
             memory: membership_state,
             previous_secret: None,
             media: MediaSettings::default(),
+            revision: LocalRevision::default(),
         })
     }
 }
@@ -267,6 +271,8 @@ pub struct Node {
     pub(super) importer: OnceLock<Arc<Importer>>,
     /// The background workers.
     pub(super) workers: Workers,
+    /// The feature revision that this node announces.
+    pub(super) revision: LocalRevision,
 }
 
 impl Node {
@@ -357,6 +363,7 @@ impl Node {
             sites: OnceLock::new(),
             placements: OnceLock::new(),
             replicator: OnceLock::new(),
+            revision: stored_state.revision,
         });
         node.warn_if_capacity_exceeds_disks();
         node.refresh_disk_state();
@@ -403,8 +410,12 @@ impl Node {
             self.settings.classes.to_string(),
         );
         gossip.publish(quorate_cluster::membership::facts::ZONE_UNSAFE, "0".to_owned());
-        for (fact, value) in initial_facts(&self.settings.name, &self.settings.zone, Capacity(gib))
-        {
+        let mut facts = initial_facts(&self.settings.name, &self.settings.zone, Capacity(gib));
+        facts.insert(
+            quorate_cluster::membership::facts::REVISION,
+            self.choose_first_revision().to_string(),
+        );
+        for (fact, value) in facts {
             let is_layout = fact == quorate_cluster::membership::facts::LAYOUT;
             if !is_layout || self.membership.holder().current().is_none() {
                 gossip.publish(fact, value);

@@ -121,6 +121,7 @@ impl Registry {
     }
 
     fn require_revision(&self, revision: u32, feature: &str) -> Result<(), RegistryError> {
+        self.require_no_hold(revision, feature)?;
         let Some(older) = self.coordinator.member_below(revision)? else { return Ok(()) };
         let reason = format!(
             "node {older} runs a release that does not support {feature}; upgrade it first"

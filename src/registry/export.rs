@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{Entropy, blocking};
+use quorate_cluster::membership::facts::CURRENT_REVISION;
 use quorate_cluster::tables::Outcome;
 
 use super::entries::{Entry, EntryKey};
@@ -21,6 +22,7 @@ use super::secret_box::{SecretBox, SecretRole};
 use super::secret_rotation::ROTATION_MARKER_ID;
 use super::service::Registry;
 use super::site_rows::{SESSION_KEY_ID, is_local_row};
+use super::upgrade_hold::UPGRADE_ROW_ID;
 
 const FORMAT_NAME: &str = "quorate-export";
 /// The version of the file format. It also determines the parameters of Argon2id.
@@ -187,7 +189,7 @@ impl ExportFile {
 
 /// Returns whether a row of the credentials table has a meaning in another cluster.
 fn is_exported(id: &str) -> bool {
-    !(is_local_row(id) || id == SESSION_KEY_ID || id == ROTATION_MARKER_ID)
+    !(is_local_row(id) || id == SESSION_KEY_ID || id == ROTATION_MARKER_ID || id == UPGRADE_ROW_ID)
 }
 
 /// Derives the cipher for a passphrase. This needs 64 MiB and blocks the thread.
@@ -282,6 +284,10 @@ impl Registry {
         other_secret: Option<&SecretBox>,
     ) -> Result<Vec<Entry>, ExportError> {
         file.verify()?;
+        // An export does not record its revision, so only this cluster's own is known to be old enough.
+        if self.coordinator.layout().is_ok_and(|it| it.cluster().to_string() != file.cluster_id) {
+            self.require_no_hold(CURRENT_REVISION, "the export of another cluster")?;
+        }
         if file.protection == ExportProtection::Passphrase {
             let passphrase = passphrase.ok_or(ExportError::PassphraseRequired)?;
             let cipher = self.passphrase_cipher(passphrase, &file.salt).await?;

@@ -50,6 +50,7 @@ mod site_link;
 mod site_rows;
 mod subscriptions;
 mod targets;
+mod upgrade_hold;
 mod write_count;
 
 pub use buckets::CreateBucket;
@@ -82,6 +83,7 @@ pub use targets::{
     OverflowPolicy, PayloadFormat, Protocol, RemoteBucket, Target, TargetError, TargetKind,
     TargetUrl, parse_target_arn,
 };
+pub use upgrade_hold::UpgradeHold;
 
 pub use changes::call_peer;
 pub use named_keys::is_named_key_id as is_named_key;

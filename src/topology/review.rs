@@ -59,7 +59,11 @@ impl Topology {
         let lacks_layout_features = facts::revision(&newcomer.facts) < facts::LARGE_NODE_REVISION
             && (has_reserved_slots
                 || !(layout.absences().is_empty() && course.splits.shared().is_empty()));
+        // Any format that all members allow may already be stored.
+        let next_revision = facts::revision(&newcomer.facts).saturating_add(1);
+        let is_below_all = matches!(self.coordinator.member_below(next_revision), Ok(None));
         if lacks_layout_features
+            || is_below_all
             || (is_earlier(newcomer) && (has_newer_layout || !has_earlier_member))
         {
             return Err(TopologyError::Refused(format!(

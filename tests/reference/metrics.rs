@@ -36,7 +36,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("Node and background workers", &["started_", "memory_", "worker_", "job_"]),
     (
         "Membership and rebalancing",
-        &["gossip_", "layout_", "partitions_", "copies_", "previous_secret_"],
+        &["gossip_", "layout_", "upgrade_", "partitions_", "copies_", "previous_secret_"],
     ),
     ("Self-healing", &["healing_"]),
     ("Peer network", &["peer_"]),

@@ -55,6 +55,7 @@ use super::repair::{RepairReport, RepairRequest};
 use super::secret::{SecretChange, SecretReport};
 use super::sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
 use super::targets::{TargetChange, TargetReport, TargetTest};
+use super::upgrade::{FinalizeRequest, UpgradeReport};
 use super::workers::WorkersReport;
 
 macro_rules! endpoints {
@@ -99,6 +100,12 @@ endpoints! {
         TRAFFIC: GET "/v1/traffic", () => OK TrafficReport;
         /// List the background workers of this node.
         WORKERS: GET "/v1/workers", () => OK WorkersReport;
+        /// Get the release of each member, and whether the cluster can be rolled back.
+        UPGRADE_STATUS: GET "/v1/upgrade", () => OK UpgradeReport;
+        /// Keep the current formats until the upgrade is finalized. All sites share the hold.
+        HOLD_UPGRADE: POST "/v1/upgrade/hold", () => OK UpgradeReport;
+        /// End the hold and start the new formats. The cluster cannot be rolled back afterwards.
+        FINALIZE_UPGRADE: POST "/v1/upgrade/finalize", OptionalBody<FinalizeRequest> => OK UpgradeReport;
         /// List the disks of this node.
         DISKS: GET "/v1/disks", () => OK DisksOverview;
         /// Retire or replace a disk of this node, or cancel a retirement.

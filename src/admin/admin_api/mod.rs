@@ -37,6 +37,7 @@ mod router;
 mod secret;
 mod sites;
 mod targets;
+mod upgrade;
 mod workers;
 
 #[cfg(test)]
@@ -102,6 +103,7 @@ pub use sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitat
 pub use targets::{
     TargetChange, TargetControl, TargetInfo, TargetReport, TargetRequest, TargetTest, TargetUse,
 };
+pub use upgrade::{FinalizeRequest, MemberRelease, UpgradeReport, UpgradeStage};
 pub use workers::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
 
 #[cfg(test)]

@@ -95,6 +95,7 @@ const ASSETS: &[Asset] = assets![
     "sites.js",
     "targets.js",
     "temporary-credentials.js",
+    "upgrade.js",
     "upload.js",
     "uploads.js",
     "users.js",

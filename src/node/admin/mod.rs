@@ -29,4 +29,5 @@ pub(super) mod status;
 mod survival;
 mod targets;
 pub(super) mod traffic;
+mod upgrade;
 mod workers;

@@ -7,6 +7,11 @@ use super::control::AdminBackend;
 /// Returns the handlers that receive the [`AdminBackend`] itself. Add one with [`Routes::serve`].
 pub(crate) fn handlers() -> Routes<AdminBackend> {
     Routes::<AdminBackend>::default()
+        .serve(endpoints::UPGRADE_STATUS, async |call| call.control.upgrade_status())
+        .serve(endpoints::HOLD_UPGRADE, async |call| call.control.hold_upgrade().await)
+        .serve(endpoints::FINALIZE_UPGRADE, async |call| {
+            call.control.finalize_upgrade(call.input?).await
+        })
         .serve(endpoints::USAGE, async |call| Ok(call.control.node.usage_report().await))
 }
 

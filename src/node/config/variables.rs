@@ -19,7 +19,7 @@ const PREFIX: &str = "QUORATE_";
 
 /// The names of Quorate's variables that do not correspond to a configuration key. The names omit
 /// the `QUORATE_` prefix.
-const NON_CONFIG_VARIABLES: [&str; 12] = [
+const NON_CONFIG_VARIABLES: [&str; 13] = [
     "ADMIN_TOKEN",
     "ADMIN_URL",
     "BUCKETS",
@@ -32,6 +32,7 @@ const NON_CONFIG_VARIABLES: [&str; 12] = [
     "ROOT_ACCESS_KEY_ID_FILE",
     "ROOT_SECRET_ACCESS_KEY",
     "ROOT_SECRET_ACCESS_KEY_FILE",
+    "UPGRADE_HOLD",
 ];
 
 /// Keys that hold lists, for which an empty variable means an empty list. Any other empty variable

@@ -101,6 +101,7 @@ impl Registry {
             let reason = format!("The name of a person must have 1 to {NAME_BYTES_MAX} bytes.");
             return Err(IamError::ValidationError(reason));
         }
+        self.require_no_hold(SITE_MERGE_REVISION, "the revocation of one person's sessions")?;
         let older = self.coordinator.member_below(SITE_MERGE_REVISION);
         if let Some(older) = older.map_err(RegistryError::from)? {
             let reason = format!(

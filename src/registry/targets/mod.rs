@@ -351,6 +351,8 @@ impl Registry {
         if target.connection().is_default() {
             return Ok(());
         }
+        let feature = "proxies, temporary credentials or read-only targets";
+        self.require_no_hold(SITE_MERGE_REVISION, feature)?;
         let older = self.coordinator.member_below(SITE_MERGE_REVISION);
         let Some(older) = older.map_err(RegistryError::from)? else { return Ok(()) };
         Err(TargetError::Invalid(format!(

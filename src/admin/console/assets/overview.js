@@ -7,6 +7,7 @@ import { NONE, bytes, count, counted, percent, span } from './format.js';
 import { healingBadges, healingStates, isOut } from './healing.js';
 import { trafficPlots } from './plots.js';
 import { to } from './routes.js';
+import { drawUpgrade } from './upgrade.js';
 import { advice, badge, bar, card, heading, problem, sentence, table } from './widgets.js';
 
 const sum = (items, amount) => items.reduce((total, item) => total + (amount(item) ?? 0), 0);
@@ -92,6 +93,7 @@ function nodeTable(nodes, report, healing) {
 
 export async function show(page) {
   const [top, nodes, plots] = [h('div.stack'), h('div'), trafficPlots()];
+  const upgrade = h('div');
   let hints = null;
   let healing = new Map();
   let inSync = null;
@@ -101,12 +103,13 @@ export async function show(page) {
     update(nodes, status && nodeTable(status.nodes, hints, healing));
     page.root.classList.toggle('stale', Boolean(error));
   };
-  fill(page.root, heading('Cluster'), top, card('Cluster traffic', {}, plots.element), nodes);
+  fill(page.root, heading('Cluster'), top, card('Cluster traffic', {}, plots.element), nodes, upgrade);
   draw({ status: await lastStatus() });
   onStatus(page.signal, draw);
   // The status tells when the node is silent, so these need not.
   page.every(5000, () => admin('GET', 'hints').then((report) => { hints = report; }, () => { hints = null; }));
   page.every(5000, () => healingStates().then((states) => { healing = states; }));
+  page.every(5000, () => drawUpgrade(upgrade));
   page.every(2000, async () => {
     const status = await lastStatus();
     inSync = downMembers(status).length ? await countInSync(status).catch(() => null) : null;

@@ -350,6 +350,10 @@ health_codes! {
         meaning: "Some partitions have a replica that is down. That replica receives the writes it \
             missed when it returns.",
         action: "Start the nodes that are down.";
+    UpgradeHeld = "UPGRADE_HELD", Warning,
+        meaning: "All members run a new release, but a hold keeps the formats of the previous one. \
+            The nodes can be rolled back, and the features that need new formats are off.",
+        action: "Run `quorate upgrade finalize` once you trust the release, or roll the nodes back.";
     VaultKeyUnusable = "VAULT_KEY_UNUSABLE", Conditional,
         meaning: "A Vault key is missing or cannot encrypt, or a required version of the key is \
             disabled. The finding is critical if stored objects cannot be read.",

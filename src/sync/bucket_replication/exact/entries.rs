@@ -21,7 +21,9 @@ pub enum EntryObstacle {
     #[error("the target receives plain S3 requests; back them up with 'quorate kv export'")]
     PlainTarget,
     /// A member of either cluster lacks the feature.
-    #[error("a node of the source or the destination runs an older release; upgrade it")]
+    #[error(
+        "a node of the source or the destination runs an older release; upgrade it, and finalize a held upgrade"
+    )]
     OlderRelease,
     /// Only one of the buckets stores siblings.
     #[error("the destination bucket has another key-value mode; create it with the same --kv")]

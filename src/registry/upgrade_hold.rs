@@ -1,0 +1,82 @@
+//! The hold on an upgrade, which keeps the cluster at the formats of the previous release.
+//!
+//! All sites share the hold, because they also share policies, identities and targets. The previous
+//! release stores and replicates the document without reading it, so it survives a rollback.
+
+use serde::{Deserialize, Serialize};
+
+use quorate_cluster::membership::facts::CURRENT_REVISION;
+use quorate_cluster::tables::Outcome;
+
+use super::error::RegistryError;
+use super::service::Registry;
+
+const DOCUMENT: &str = "upgrade";
+/// The ID of the document's row, which an export omits.
+pub(super) const UPGRADE_ROW_ID: &str = "key:#document:upgrade";
+
+/// The operator's decisions about upgrades.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpgradeHold {
+    /// The feature revision beyond which no node may advance, if there is a hold.
+    pub limit: Option<u32>,
+    /// The highest revision that an operator has finalized.
+    pub finalized: u32,
+}
+
+impl Registry {
+    /// Returns the hold from this node's replica.
+    ///
+    /// # Errors
+    /// Returns [`RegistryError::Internal`] if the document is unreadable.
+    #[doc(hidden)]
+    pub fn upgrade_hold(&self) -> Result<UpgradeHold, RegistryError> {
+        Ok(self.document::<UpgradeHold>(DOCUMENT)?.map(|it| *it).unwrap_or_default())
+    }
+
+    /// Holds the cluster at `revision`, unless it is held lower or was finalized beyond it.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Registry::change_document`].
+    #[doc(hidden)]
+    pub async fn hold_upgrade(&self, revision: u32) -> Result<(), RegistryError> {
+        let change = |stored: &mut Option<UpgradeHold>| {
+            let hold = stored.get_or_insert_default();
+            if revision >= hold.finalized {
+                hold.limit = Some(hold.limit.unwrap_or(revision).min(revision));
+            }
+            Ok(())
+        };
+        Box::pin(self.change_document(DOCUMENT, change)).await
+    }
+
+    /// Ends the hold.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Registry::change_document`].
+    #[doc(hidden)]
+    pub async fn finalize_upgrade(&self) -> Result<(), RegistryError> {
+        let change = |stored: &mut Option<UpgradeHold>| {
+            let finalized = stored.map_or(0, |it| it.finalized).max(CURRENT_REVISION);
+            *stored = Some(UpgradeHold { limit: None, finalized });
+            Ok(())
+        };
+        Box::pin(self.change_document(DOCUMENT, change)).await
+    }
+
+    /// Rejects `feature` while an upgrade is held below `revision`. This also stops a site that
+    /// already uses the new formats from sharing an entry that a held site could not roll back with.
+    pub(crate) fn require_no_hold(
+        &self,
+        revision: u32,
+        feature: &str,
+    ) -> Result<(), RegistryError> {
+        if self.upgrade_hold().ok().and_then(|it| it.limit).is_none_or(|limit| limit >= revision) {
+            return Ok(());
+        }
+        let reason = format!(
+            "cannot use {feature} while the upgrade is held; run 'quorate upgrade finalize' first"
+        );
+        Err(RegistryError::Unavailable { outcome: Outcome::None, reason })
+    }
+}
