@@ -374,7 +374,7 @@ pub(super) struct WrittenExtent {
 pub(super) struct Placement {
     pub(super) id: ExtentId,
     pub(super) plan: ReplicaPlan,
-    /// Number of replicas that appear to be down.
+    /// Number of replicas that appear to be down or restarting.
     down: usize,
 }
 
@@ -392,7 +392,9 @@ impl Placement {
         for _ in 0..ID_ATTEMPTS_MAX {
             let id = medium.extent_id(entropy.next_id());
             let plan = context.plan_at(id.as_bytes(), n, level)?;
-            let down = plan.owners.iter().filter(|&&replica| is_down(context, replica)).count();
+            // An erasure-coded write cannot continue if several of its nodes stop.
+let is_absent = |node| is_down(context, node) || context.coordinator.peers().is_restarting(node);
+let down = plan.owners.iter().filter(|node| is_absent(**node)).count();
             if best.as_ref().is_none_or(|best| down < best.down) {
                 best = Some(Self { id, plan, down });
             }

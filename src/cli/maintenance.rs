@@ -19,8 +19,11 @@ use super::table::{Table, format_duration, or_dash};
 #[derive(Args, Debug)]
 pub(super) struct MaintenanceArgs {
     /// Name or ID of the member
-    #[arg(value_parser = parse_member_name)]
-    node: String,
+    #[arg(value_parser = parse_member_name, required_unless_present = "zone")]
+node: Option<String>,
+/// Apply the change to all members of this zone
+#[arg(long, conflicts_with = "node")]
+zone: Option<String>,
     /// Length of the maintenance period from now, such as 2h (at most 30d)
     #[arg(long = "for", value_name = "DURATION", value_parser = parse_duration)]
     #[arg(required_unless_present = "end")]
@@ -39,18 +42,22 @@ pub(super) async fn list(admin: &AdminClient, output: OutputFormat) -> anyhow::R
 /// Runs `quorate node maintenance`.
 pub(super) async fn run(
     admin: &AdminClient,
-    MaintenanceArgs { node, period, end }: MaintenanceArgs,
+    MaintenanceArgs { node, zone, period, end }: MaintenanceArgs,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let period = period.filter(|_| !end).unwrap_or_default();
     let seconds = period.as_secs().saturating_add(u64::from(period.subsec_nanos() > 0));
-    let report =
-        admin.call(endpoints::SET_MAINTENANCE, [&node], &MaintenanceRequest { seconds }).await?;
+    let (endpoint, kind, flag) = match zone {
+Some(_) => (endpoints::SET_ZONE_MAINTENANCE, "Zone ", "--zone "),
+None => (endpoints::SET_MAINTENANCE, "", ""),
+};
+let name = zone.or(node).unwrap_or_default();
+let report = admin.call(endpoint, [&name], &MaintenanceRequest { seconds }).await?;
     let text = match seconds {
-        0 => format!("{node} is not in maintenance. Self-healing applies to it.\n"),
+        0 => format!("{kind}{name} is not in maintenance. Self-healing applies to it.\n"),
         _ => format!(
-            "{node} is in maintenance for {}. Until then it is neither marked out nor taken back \
-             in.\nTo end the period early, run: quorate node maintenance {node} --end\n",
+            "{kind}{name} is in maintenance for {}. Until then it is neither marked out nor taken back \
+             in.\nTo end the period early, run: quorate node maintenance {flag}{name} --end\n",
             format_duration(seconds)
         ),
     };

@@ -52,6 +52,8 @@ mod server;
 mod signing;
 mod site;
 mod status;
+mod stop_check;
+mod findings;
 mod table;
 mod target;
 mod transfers;

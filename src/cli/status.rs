@@ -36,13 +36,8 @@ pub(super) fn render(status: &ClusterStatus) -> String {
 
 fn render_with(status: &ClusterStatus, healing: &[HealingMember]) -> String {
     let mut text = format!("{}  {}\n", status.health.level.name(), status.health.summary);
-    for finding in &status.health.findings {
-        text.push_str(&format!("  {}: {}\n", finding.code, finding.summary));
-        if !finding.next.is_empty() {
-            text.push_str(&format!("    Fix: {}\n", finding.next));
-        }
-    }
-    text.push_str(&cluster_line(status));
+    text.push_str(&super::findings::render(&status.health.findings));
+text.push_str(&cluster_line(status));
     if let Some(plan) = &status.plan {
         let (changes, progress) = (plan.what.join(", "), progress_line(plan));
         text.push_str(&format!(
@@ -51,7 +46,8 @@ fn render_with(status: &ClusterStatus, healing: &[HealingMember]) -> String {
     }
     text.push('\n');
     text.push_str(&nodes(status, healing));
-    if let Some(next) = &status.next {
+    let is_new = |next: &&String| status.health.findings.iter().all(|it| it.next != **next);
+if let Some(next) = status.next.as_ref().filter(is_new) {
         text.push_str(&format!("\nNext: {next}\n"));
     }
     text

@@ -20,6 +20,7 @@ mod deliveries;
 mod discovery;
 mod disk_watcher;
 mod disks;
+mod drain;
 mod federation;
 mod full_disk_detector;
 mod imports;

@@ -4,6 +4,7 @@
 use std::future::Future;
 use std::net::SocketAddr;
 
+use futures_util::FutureExt;
 use axum::body::Body;
 use http::{Request, Response};
 
@@ -14,7 +15,7 @@ use quorate_network::http::{Environment, Limits, Listener, Server, Tls};
 pub(super) struct HttpListeners {
     pub(super) environment: Environment,
     pub(super) limits: Limits,
-    pub(super) recorder: Recorder,
+    pub(super) recorder: Recorder, pub(super) drain: crate::drain::Drain,
     pub(super) servers: Vec<Server>,
 }
 
@@ -33,7 +34,11 @@ impl HttpListeners {
     {
         let port = Listener::bind(name, address, self.limits, tls).await?;
         let (recorder, api) = (self.recorder.clone(), api_of(name));
-        let recorded = move |request: Request<Body>| recorder.serve(api, request, &service);
+        let drain = self.drain.clone();
+let recorded = move |request: Request<Body>| {
+let (drain, version) = (drain.clone(), request.version());
+recorder.serve(api, request, &service).map(move |response| drain.mark(version, response))
+};
         self.servers.push(port.serve(self.environment.clone(), recorded));
         Ok(())
     }

@@ -32,6 +32,7 @@ use quorate_store::{
     RocksMeta, max_connections_for_limit, max_peer_connections, raise_descriptor_limit,
 };
 
+use super::drain::Drain;
 use super::addresses::resolve_addresses;
 use super::admin::control::AdminBackend;
 use super::admin::traffic::TrafficHistory;
@@ -56,8 +57,7 @@ use super::sizes;
 use super::sizes::max_concurrent_bodies;
 use super::start::{Node, NodeEnvironment, NodeSettings, StoredState};
 
-/// Time that in-flight requests get to finish during shutdown.
-const STOP_GRACE: Duration = Duration::from_secs(10);
+
 /// The key of the local row that stores the last advertised address.
 const ADVERTISED: &[u8] = b"advertised";
 /// The derivation label of the key that encrypts stored credentials and encryption keys.
@@ -119,6 +119,7 @@ pub async fn serve_with(mut options: ServeOptions, extras: ServeExtras) -> anyho
     // Install the handlers first, so that these signals no longer kill the process. Without a
     // handler, PID 1 of a container would ignore them.
     let mut stop = StopSignals::watch()?;
+let (drain_time, stop_timeout) = (extras.extensions.node.drain_time, extras.extensions.node.stop_timeout);
     let hangups = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     let running = tokio::select! {
         biased;
@@ -129,13 +130,15 @@ pub async fn serve_with(mut options: ServeOptions, extras: ServeExtras) -> anyho
         running = Box::pin(RunningNode::start(options, extras, hangups)) => running?,
     };
     let result = running.wait_for_stop(&mut stop).await;
-    running.stop().await;
+    // A node with a fatal fault must not continue to serve.
+if result.is_ok() { running.drain(drain_time, &mut stop).await; }
+running.stop(stop_timeout).await;
     result
 }
 
 /// A node that has started, with its listeners and its peer connections.
 struct RunningNode {
-    node: Arc<Node>,
+    node: Arc<Node>, drain: Drain,
     servers: Vec<Server>,
     logs: RequestLogs,
     transport: Arc<QuicTransport>,
@@ -194,7 +197,8 @@ impl RunningNode {
         node.topology.set_rebuild_after(extras.extensions.repair.rebuild_after);
         let admin_backend =
             admin_backend(&config, &node, secrets, Discovery::start(&config, &node, &gossip))?;
-        let logs = RequestLogs::start(&config, &node).await?;
+        let drain = admin_backend.drain.clone();
+let logs = RequestLogs::start(&config, &node).await?;
         let (tls, recorder) = (certificate.as_ref(), logs.recorder.clone());
         let servers =
             listen(&config, &extras.extensions, &admin_backend, tls, admin_port, recorder).await?;
@@ -218,7 +222,7 @@ impl RunningNode {
         node_environment.tasks.spawn("certificate", renewal_task.boxed()).detach();
         let site = node.coordinator.context();
         log::info!(node = %site.node, boot = site.boot, "node started");
-        Ok(Self { node, servers, logs, transport, gossip })
+        Ok(Self { node, drain, servers, logs, transport, gossip })
     }
 
     /// Waits until the process receives a stop signal or a fatal fault occurs.
@@ -238,10 +242,21 @@ impl RunningNode {
         }
     }
 
-    async fn stop(self) {
+    /// Keeps serving as an unready node until `time` has passed or another signal arrives.
+async fn drain(&self, time: Duration, stop: &mut StopSignals) {
+self.drain.begin(&self.node);
+log::info!(?time, "drain started");
+tokio::select! {
+            biased;
+            _ = self.wait_for_stop(stop) => {}
+            () = self.node.environment().clock.sleep(time) => {}
+        }
+}
+
+async fn stop(self, timeout: Duration) {
         log::info!("shutdown started; waiting for in-flight requests");
         self.node.watch_hub.close();
-        let stops = self.servers.into_iter().map(|server| server.stop(STOP_GRACE));
+        let stops = self.servers.into_iter().map(|server| server.stop(timeout));
         futures_util::future::join_all(stops).await;
         self.logs.flush().await;
         self.node.stop().await;
@@ -438,7 +453,7 @@ fn admin_backend(
         other_peer_count: others.count(),
         is_provisioned: AtomicBool::new(false),
         started: node.environment().clock.monotonic(),
-        traffic: TrafficHistory::start(node),
+        traffic: TrafficHistory::start(node), drain: Drain::new(), stop_cache: <_>::default(),
         secrets,
         peers,
     }))
@@ -480,7 +495,8 @@ async fn listen(
     let limits = http_limits(config);
     let client_connections = Arc::new(Semaphore::new(connection_limit));
     let environment = Environment { clock, tasks, connections: client_connections };
-    let mut listeners = HttpListeners { environment, limits, recorder, servers: Vec::new() };
+    let drain = admin_backend.drain.clone();
+let mut listeners = HttpListeners { drain, environment, limits, recorder, servers: Vec::new() };
     let health = Arc::clone(admin_backend) as Arc<dyn Health>;
     let federation = super::federation::start(config, extensions, &admin_backend.node)?;
     let backends = (&admin_backend.node, health, Arc::clone(&federation));

@@ -46,7 +46,7 @@ const MONITORING: [(&str, &str, &str, &str); 6] = [
 ];
 
 /// The description of each path parameter, keyed by the path up to that parameter.
-const PATH_PARAMETERS: [(&str, &str, &str); 13] = [
+const PATH_PARAMETERS: [(&str, &str, &str); 14] = [
     (
         "/v1/accounts/{account}",
         "account",
@@ -64,7 +64,8 @@ const PATH_PARAMETERS: [(&str, &str, &str); 13] = [
     ("/v1/keys/{id}", "id", "The access key ID."),
     ("/v1/sites/{name}", "name", "The site name."),
     ("/v1/site/disabled-keys/{id}", "id", "The access key ID."),
-    ("/v1/nodes/{name}", "name", "The member's name or node ID."),
+    ("/v1/zones/{zone}", "zone", "The name of the zone."),
+("/v1/nodes/{name}", "name", "The member's name or node ID."),
 ];
 
 /// Converts the name of an endpoint's constant to camel case.

@@ -46,7 +46,7 @@ use super::identity::{
 use super::imports::{CancelImportRequest, StartImportReport, StartImportRequest};
 use super::layout::CommitRequest;
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
-use super::nodes::MaintenanceRequest;
+use super::nodes::{MaintenanceRequest, StopReport, StopRequest};
 use super::object_health::{LossReport, ObjectList, ObjectListQuery};
 use super::ranges::{BucketOverview, PartitionMap};
 use super::rate_limits::{BucketSummary, KeyReport};
@@ -200,6 +200,12 @@ endpoints! {
         /// marked out nor taken back in.
         SET_MAINTENANCE: POST "/v1/nodes/{name}/maintenance",
             Body<MaintenanceRequest> => OK HealingReport;
+        /// Start, change or end the maintenance period of all members of a zone.
+        SET_ZONE_MAINTENANCE: POST "/v1/zones/{zone}/maintenance",
+            Body<MaintenanceRequest> => OK HealingReport;
+        /// Check whether all data stays readable and writable if some members stop now. The request
+        /// changes nothing.
+        OK_TO_STOP: POST "/v1/ok-to-stop", Body<StopRequest> => OK StopReport;
     }
 
     "repair" {

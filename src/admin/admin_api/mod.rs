@@ -82,7 +82,7 @@ pub use model::{
     NodeStatus, QuorumShortfall, READ_ONLY, RebuildProgress, Replica, ReplicaContent, RingNode,
     RingReport, Role, StoredHints, WithoutQuorum,
 };
-pub use nodes::MaintenanceRequest;
+pub use nodes::{MaintenanceRequest, StopObstacle, StopReport, StopRequest};
 pub use object_health::{
     BucketLoss, ListedObject, LossAction, LossReport, ObjectCounts, ObjectList, ObjectListQuery,
     ObjectPart, SkippedShard,

@@ -248,7 +248,7 @@ impl S3Frontend {
         ids: &Arc<RequestIds>,
     ) -> Result<Dispatch, S3Error> {
         if let Some(check) = health::requested_check(&request, |name| self.is_bucket(name)) {
-            let reply = health::respond(check, &*self.shared.health).await;
+            let reply = health::respond(check, &request, &*self.shared.health).await;
             return Ok(Dispatch::Responded("HealthCheck", reply));
         }
         if welcome::is_browser_request(&request) {

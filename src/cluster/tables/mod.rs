@@ -60,7 +60,7 @@ pub use quorum::{
 pub use repair::anti_entropy::{BucketView, SloppyBuckets};
 pub use repair::anti_entropy::{
     ExchangeSummary, Inventory, NodeRepairStatus, OperatorCommand, PartitionRedundancy,
-    REPAIR_SERVICE, RedundancySummary, Repair, RepairSettings, ReplicationFactorRange,
+    REPAIR_SERVICE, RedundancySummary, Repair, RepairBacklog, RepairSettings, ReplicationFactorRange,
     Verification, VerificationState,
 };
 pub use repair::hints::{ExtentPusher, Hints};

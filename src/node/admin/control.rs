@@ -58,7 +58,7 @@ pub(crate) struct AdminBackend {
     pub(crate) started: Monotonic,
     pub(crate) traffic: TrafficHistory,
     pub(crate) secrets: Secrets,
-    pub(crate) peers: Arc<PeerReadiness>,
+    pub(crate) peers: Arc<PeerReadiness>, pub(crate) drain: crate::drain::Drain, pub(crate) stop_cache: super::stop_check::StopCache,
 }
 
 impl AdminBackend {
@@ -187,6 +187,8 @@ impl Health for AdminBackend {
     async fn is_cluster_fit(&self) -> bool {
         self.is_cluster_served().await
     }
+
+async fn is_ok_to_stop(&self) -> bool { self.check_own_stop().await }
 }
 
 #[async_trait]
@@ -204,9 +206,7 @@ impl ClusterControl for AdminBackend {
         let has_sloppy_bucket =
             || self.node.registry().buckets().iter().any(|it| it.level.is_sloppy());
         let reason = "the root credential and the initial buckets are still being created";
-        self.unavailable_reason()
-            .or_else(|| {
-                self.peers
+        self.unavailable_reason().or_else(|| self.drain.unready_reason()).or_else(|| { self.peers
                     .unready_reason(self.node.environment().clock.monotonic(), has_sloppy_bucket)
             })
             .or_else(|| is_provisioning().then(|| reason.to_owned()))

@@ -26,6 +26,7 @@ pub(super) mod routes;
 mod secret_rotation;
 mod sites;
 pub(super) mod status;
+mod stop_check;
 mod survival;
 mod targets;
 pub(super) mod traffic;

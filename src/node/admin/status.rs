@@ -347,7 +347,7 @@ fn health(
         None => parts.push("no layout yet".to_owned()),
         Some((layout, availability)) => {
             let partitions = layout.partition_count();
-            let served = partitions.saturating_sub(availability.unwritable.count());
+            let served = partitions.saturating_sub(availability.without_paxos_majority.count());
             parts.push(format!("{served}/{partitions} partitions readable and writable (quorum)"));
             if layout.range_count() > 0 {
                 parts.push(format!("{} of them are index ranges", layout.range_count()));

@@ -44,7 +44,7 @@ mod write_off;
 #[cfg(test)]
 mod tests;
 
-pub use maintenance::MAINTENANCE_MAX;
+pub use maintenance::{MAINTENANCE_MAX, MemberSelector};
 pub use report::{HealingMember, HealingReport};
 pub use timers::HealingSettings;
 pub(super) use timers::VoterView;

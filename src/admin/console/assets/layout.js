@@ -6,7 +6,7 @@ import { sh } from './commands.js';
 import { ask, tell } from './dialog.js';
 import { fill, h, update } from './dom.js';
 import { bytes, count, counted, exactBytes, moment, parseBytes, span } from './format.js';
-import { endMaintenance, healingBadges, healingNotices, healingStates, isInMaintenance, isOut, startMaintenance } from './healing.js';
+import { checkStop, endMaintenance, healingBadges, healingNotices, healingStates, isInMaintenance, isOut, startMaintenance } from './healing.js';
 import { actions, badge, bar, button, card, heading, note, problem, sentence, table } from './widgets.js';
 
 const STAGED = 'This stages the change. No data moves until you commit the plan.';
@@ -134,7 +134,7 @@ function membersCard({ layout, waiting, healing }, does) {
   const maintenance = (member) => (isInMaintenance(healing.get(member.node_id))
     ? does('End maintenance', () => endMaintenance(member), 'quiet') : does('Maintenance', () => startMaintenance(member), 'quiet'));
   const capacity = (member) => (isOut(healing.get(member.node_id)) ? healing.get(member.node_id) : member).capacity;
-  const offers = (member) => actions(does('Edit', () => change(member), 'quiet'), maintenance(member),
+  const offers = (member) => actions(does('Edit', () => change(member), 'quiet'), does('Check stop', () => checkStop(member), 'quiet'), maintenance(member),
     waiting.length > 0 && does('Replace', () => replace(member, waiting), 'quiet'), does('Remove', () => remove(member), 'quiet'));
   const controls = !layout.is_moving && does('Double partitions', () => doublePartitions(layout), 'quiet');
   return card('Members', { controls, line: 'quorate layout show' }, table('Members', [

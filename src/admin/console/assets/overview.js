@@ -17,13 +17,16 @@ function finding({ code, level, summary, next }) {
   return h('li', null, h('p', null, badge(code, HEALTH[level].tone), ' ', sentence(summary)), advice(next));
 }
 
+/** @type {(it: any, place: number, all: { next: string }[]) => any} */
+const withoutRepeatedAdvice = (it, place, all) => (all.findIndex(({ next }) => next === it.next) < place ? { ...it, next: '' } : it);
+
 function health({ health: { level, summary, findings }, next }) {
   const { word, tone } = HEALTH[level];
   // The summary counts past verifications, which would contradict the tile during an outage.
   const shown = summary.split(' · ').filter((part) => !part.includes('verified in sync')).join(' · ');
   return h('section.card.verdict', { class: tone, 'aria-label': 'Health' },
     h('p', null, h('strong', null, word), h('span.note', null, shown)),
-    findings.length > 0 && h('ul.findings', null, findings.map(finding)),
+    findings.length > 0 && h('ul.findings', null, findings.map(withoutRepeatedAdvice).map(finding)),
     !findings.some((it) => it.next === next) && advice(next));
 }
 

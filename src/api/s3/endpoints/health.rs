@@ -19,6 +19,9 @@ pub trait Health: Send + Sync + 'static {
     /// Returns whether the cluster can serve all keys, according to this node's local view. This
     /// method never waits for other nodes.
     async fn is_cluster_fit(&self) -> bool;
+
+/// Returns whether all data stays readable and writable if this node stops now.
+async fn is_ok_to_stop(&self) -> bool { false }
 }
 
 /// Returns the health check that `request` selects. A signed request, or a request for an existing
@@ -36,16 +39,19 @@ pub(crate) fn requested_check(
 
 /// Runs a health check. The response is only "yes" or "no", because the endpoint is
 /// unauthenticated.
-pub(crate) async fn respond(check: HealthCheck, node: &dyn Health) -> Reply {
+pub(crate) async fn respond(check: HealthCheck, request: &Request, node: &dyn Health) -> Reply {
+let asks_to_stop = check == HealthCheck::ReadyAndCluster && request.query.get("maintenance") == Some("true");
     let is_healthy = match check {
-        HealthCheck::Live => true,
+        _ if asks_to_stop => node.is_ok_to_stop().await,
+HealthCheck::Live => true,
         HealthCheck::Ready => node.is_ready(),
         HealthCheck::Cluster => node.is_cluster_fit().await,
         HealthCheck::ReadyAndCluster => node.is_ready() && node.is_cluster_fit().await,
     };
     let (status, text) = match is_healthy {
         true => (StatusCode::OK, "yes\n"),
-        false => (StatusCode::SERVICE_UNAVAILABLE, "no\n"),
+        false if asks_to_stop => (StatusCode::PRECONDITION_FAILED, "no\n"),
+false => (StatusCode::SERVICE_UNAVAILABLE, "no\n"),
     };
     let mut reply = Response::new(Body::from(text));
     *reply.status_mut() = status;
@@ -81,7 +87,7 @@ mod tests {
         let request = request.header(header, "x").body(()).unwrap();
         let request = Request::parse(request.into_parts().0, &["root.org".to_owned()]).unwrap();
         let check = requested_check(&request, |name| name == "minio")?;
-        Some(respond(check, node).await.status().as_u16())
+        Some(respond(check, &request, node).await.status().as_u16())
     }
 
     #[tokio::test]

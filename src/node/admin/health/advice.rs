@@ -23,6 +23,10 @@ use super::codes::HealthCode;
 const REBUILD_ADVICE: &str = "start it with an empty data directory and the same node.name, either after running 'quorate \
      node rebuild NAME' or once with --rebuild";
 
+/// A node cannot distinguish its own isolation from the failure of its peers.
+const ISOLATION_ADVICE: &str = "check whether this node is cut off: if the other nodes are running, repair its \
+     connection to their peer ports (UDP); otherwise ";
+
 const WATCH_PLAN_ADVICE: &str =
     "wait for the running plan, which restores the replicas: quorate transfers --watch";
 
@@ -42,7 +46,8 @@ pub(crate) struct FailureState<'a> {
     missing_voters: Vec<&'a NodeStatus>,
     /// The self-healing state of the members.
     healing: &'a [HealingMember],
-}
+/// Whether this node reaches at most half of the members, so the fault may be on its own side.
+may_be_isolated: bool, }
 
 fn names(nodes: &[&NodeStatus]) -> String {
     nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
@@ -71,7 +76,9 @@ impl<'a> FailureState<'a> {
             |node: &&NodeStatus| missing_voters.is_empty() && lost.contains(&node.node_id);
         let (declared_lost, down) = nodes.iter().filter(is_down).partition(is_declared_lost);
         let rebuilding = nodes.iter().filter(|node| !is_down(node) && node.rebuilding.is_some());
-        Self { down, rebuilding: rebuilding.collect(), declared_lost, missing_voters, healing: &[] }
+        let members = || nodes.iter().filter(|node| node.member.is_member());
+let may_be_isolated = !missing_voters.is_empty() && 2 * members().filter(is_down).count() >= members().count();
+Self { may_be_isolated, down, rebuilding: rebuilding.collect(), declared_lost, missing_voters, healing: &[] }
     }
 
     /// Makes the findings explain why the members that are down have not been marked out.
@@ -79,11 +86,15 @@ impl<'a> FailureState<'a> {
         Self { healing, ..self }
     }
 
-    /// Returns the step that brings back the members that are down, or `None` if there are none.
+    fn isolation_caveat(&self) -> &'static str {
+if self.may_be_isolated { ISOLATION_ADVICE } else { "" }
+}
+
+/// Returns the step that brings back the members that are down, or `None` if there are none.
     fn start_members(&self) -> Option<String> {
-        let names = names(&self.down);
+        let (names, caveat) = (names(&self.down), self.isolation_caveat());
         (!self.down.is_empty())
-            .then(|| format!("start {names}; if a node's data is lost, {REBUILD_ADVICE}"))
+            .then(|| format!("{caveat}start {names}; if a node's data is lost, {REBUILD_ADVICE}"))
     }
 
     /// Returns the step that restores a majority of the metadata voters, or `None` if a majority is
@@ -115,7 +126,7 @@ impl<'a> FailureState<'a> {
             let explanation = explanation.map(|text| format!("; {text}")).unwrap_or_default();
             let summary = format!("node {} ({}) is down{explanation}", node.name, node.address);
             let next = format!(
-                "start node {} if it is not running, and check its log; if its data is lost, {}",
+                "{}start node {} if it is not running, and check its log; if its data is lost, {}", self.isolation_caveat(),
                 node.name,
                 self.recovery_of(node, loses_data)
             );
@@ -213,7 +224,7 @@ pub(crate) fn stalled_plan(plan: &PlanProgress) -> Option<Finding> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{FailureState, HealthCode};
+    use super::{ISOLATION_ADVICE, FailureState, HealthCode};
     use quorate_admin::admin_api::NodeStatus;
     use quorate_base::types::NodeId;
 
@@ -271,7 +282,7 @@ mod tests {
             matches!(&waiting[..], [only] if only.contains("quorate transfers")),
             "{waiting:?}"
         );
-        assert!(stuck[0].starts_with("start n2, n3;"), "{stuck:?}");
+        assert!(stuck[0].starts_with(&format!("{ISOLATION_ADVICE}start n2, n3;")), "{stuck:?}");
     }
 
     #[test]
@@ -280,6 +291,6 @@ mod tests {
 
         assert_eq!(advice(&nodes(3, &[3]), &[], HealthCode::CapacityReached, command)[0], command);
         let blocked = advice(&nodes(3, &[2, 3]), &[], HealthCode::CapacityReached, command);
-        assert!(blocked[0].starts_with("first start n2, n3;") && blocked[0].ends_with(command));
+        assert!(blocked[0].starts_with(&format!("first {ISOLATION_ADVICE}start n2, n3;")) && blocked[0].ends_with(command));
     }
 }

@@ -122,7 +122,7 @@ fn class_finding(fault: &ClassFault) -> Finding {
 }
 
 /// Formats the first three names, followed by the number of omitted names.
-pub(super) fn abbreviated_list(names: &[String]) -> String {
+pub(crate) fn abbreviated_list(names: &[String]) -> String {
     const SHOWN: usize = 3;
     let shown = names.iter().take(SHOWN).cloned().collect::<Vec<_>>().join(", ");
     match names.len().saturating_sub(SHOWN) {

@@ -47,6 +47,7 @@
 //! - *A peer sends rows of another partition, or invalid data.* They are rejected. Each record is
 //!   validated like a client write.
 
+mod backlog;
 mod bucket_view;
 mod catch_up;
 mod diff;
@@ -76,6 +77,7 @@ mod stale_leaves;
 mod tree_summary;
 mod verification;
 
+pub use backlog::RepairBacklog;
 pub use bucket_view::{BucketView, SloppyBuckets};
 pub use inventory::{Inventory, NodeRepairStatus, PartitionRedundancy, RedundancySummary};
 pub use message::{ExchangeSummary, OperatorCommand, REPAIR_SERVICE};

@@ -477,7 +477,7 @@ impl Repair {
             };
             Some(report)
         });
-        Ok(NodeReport { partitions: partitions.collect(), repair: self.progress() })
+        Ok(NodeReport { partitions: partitions.collect(), repair: self.progress(), outages: Some(self.outage_report(&layout)) })
     }
 
     /// Applies an operator command.
