@@ -42,6 +42,12 @@ extraVolumeMounts: []
 # Annotations of the pods. Changing them restarts the pods one by one.
 podAnnotations: {}
 
+stop:
+  # The longest time for which a terminating pod waits for `quorate node ok-to-stop`. 0 disables the check.
+  waitSeconds: 1800
+  # The time for which the node then continues to serve as an unready node (node.drain_time).
+  drainSeconds: 10
+
 service:
   type: ClusterIP
   annotations: {}

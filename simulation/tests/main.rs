@@ -24,6 +24,7 @@ mod reencoding;
 mod repair;
 mod site_entries;
 mod site_merge;
+mod stopping;
 mod store_compaction;
 mod store_conformance;
 mod store_crash;

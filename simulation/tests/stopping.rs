@@ -49,11 +49,17 @@ impl Harness {
             zone: Some(Zone::new(format!("z{}", number.div_ceil(2)))),
         };
         let first = harness.node(1);
-        first.topology.stage(&StageRequest { wishes: (1..=6).map(set_zone).collect() }).await.unwrap();
+        first
+            .topology
+            .stage(&StageRequest { wishes: (1..=6).map(set_zone).collect() })
+            .await
+            .unwrap();
         first.topology.commit(DangerPolicy::Accepted).await.unwrap();
         assert!(harness.obstacles(1, &[6]).await.contains(&"REBALANCING".to_owned()));
         for _ in 0..300 {
-            if harness.obstacles(1, &[6]).await.is_empty() { break; }
+            if harness.obstacles(1, &[6]).await.is_empty() {
+                break;
+            }
             harness.sleep(1_000).await;
         }
         let request = CreateBucket::new(BUCKET.parse().unwrap(), OwnerId("o".into()), level);
@@ -80,7 +86,14 @@ impl Harness {
         let (node, mut body) = (self.node(via), ReadyBody::new(vec![7; size]));
         let bucket = node.registry().bucket(BUCKET).unwrap();
         let key = Key::new(self.objects.len().to_string()).unwrap();
-        Box::pin(node.catalog.put_object(&bucket, key, NewObject::default(), WriteCondition::Always, &mut body)).await?;
+        Box::pin(node.catalog.put_object(
+            &bucket,
+            key,
+            NewObject::default(),
+            WriteCondition::Always,
+            &mut body,
+        ))
+        .await?;
         self.objects.push(size);
         Ok(())
     }
@@ -89,7 +102,9 @@ impl Harness {
     async fn await_approval(&mut self, via: u8, numbers: &[u8]) {
         for attempt in 0..400 {
             self.put(via, SIZES[attempt % 3]).await.unwrap();
-            if self.obstacles(via, numbers).await.is_empty() { return; }
+            if self.obstacles(via, numbers).await.is_empty() {
+                return;
+            }
             self.sleep(300).await;
         }
         panic!("{:#?}", Box::pin(self.node(via).ok_to_stop(&ids(numbers), &[])).await);
@@ -145,7 +160,8 @@ fn zone_that_was_cut_off_must_be_repaired_before_another_zone_stops() {
         harness.await_approval(5, &ZONES[0]).await;
         harness.node(5).repair.inventory(OperatorCommand::Pause).await.unwrap();
         let world = Arc::clone(harness.cluster.world());
-        let pairs = (1..=2).flat_map(|one| (3..=6).flat_map(move |other| [[one, other], [other, one]]));
+        let pairs =
+            (1..=2).flat_map(|one| (3..=6).flat_map(move |other| [[one, other], [other, one]]));
         let links: Vec<_> = pairs.map(|pair| pair.map(World::node_id)).collect();
         links.iter().for_each(|[from, to]| world.network().cut(*from, *to));
         harness.sleep(15_000).await;
@@ -184,8 +200,14 @@ fn replicas_that_cannot_vote_are_named_in_errors_and_counted_in_the_status() {
             saw_missing_voters |= failing > status.without_quorum.writes.partitions.len();
             errors.extend(harness.put(1, SIZES[0]).await.err().map(|it| format!("{it:?}")));
         }
-        assert!(saw_missing_voters && errors.iter().any(|it| it.contains("cannot vote")), "{errors:#?}");
-        assert!(!errors.iter().any(|it| it.contains("concurrent") || it.contains("Overtaken")), "{errors:#?}");
+        assert!(
+            saw_missing_voters && errors.iter().any(|it| it.contains("cannot vote")),
+            "{errors:#?}"
+        );
+        assert!(
+            !errors.iter().any(|it| it.contains("concurrent") || it.contains("Overtaken")),
+            "{errors:#?}"
+        );
     }))
     .unwrap();
 }

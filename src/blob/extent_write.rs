@@ -393,8 +393,9 @@ impl Placement {
             let id = medium.extent_id(entropy.next_id());
             let plan = context.plan_at(id.as_bytes(), n, level)?;
             // An erasure-coded write cannot continue if several of its nodes stop.
-let is_absent = |node| is_down(context, node) || context.coordinator.peers().is_restarting(node);
-let down = plan.owners.iter().filter(|node| is_absent(**node)).count();
+            let is_absent =
+                |node| is_down(context, node) || context.coordinator.peers().is_restarting(node);
+            let down = plan.owners.iter().filter(|node| is_absent(**node)).count();
             if best.as_ref().is_none_or(|best| down < best.down) {
                 best = Some(Self { id, plan, down });
             }

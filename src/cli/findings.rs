@@ -4,8 +4,14 @@ use quorate_admin::admin_api::Finding;
 
 /// The findings that follow from replicas that are down or are being rebuilt.
 const CONSEQUENCES: [&str; 8] = [
-    "PARTITION_UNAVAILABLE", "NO_STRONG_QUORUM", "NO_METADATA_QUORUM", "UNDER_REPLICATED",
-    "OBJECTS_UNREADABLE", "OBJECTS_DEGRADED", "NOT_PROVEN", "BYTES_MISSING",
+    "PARTITION_UNAVAILABLE",
+    "NO_STRONG_QUORUM",
+    "NO_METADATA_QUORUM",
+    "UNDER_REPLICATED",
+    "OBJECTS_UNREADABLE",
+    "OBJECTS_DEGRADED",
+    "NOT_PROVEN",
+    "BYTES_MISSING",
 ];
 
 /// Formats `findings`, which are sorted by urgency. A cause takes the place of its most urgent

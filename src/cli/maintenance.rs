@@ -20,10 +20,10 @@ use super::table::{Table, format_duration, or_dash};
 pub(super) struct MaintenanceArgs {
     /// Name or ID of the member
     #[arg(value_parser = parse_member_name, required_unless_present = "zone")]
-node: Option<String>,
-/// Apply the change to all members of this zone
-#[arg(long, conflicts_with = "node")]
-zone: Option<String>,
+    node: Option<String>,
+    /// Apply the change to all members of this zone
+    #[arg(long, conflicts_with = "node")]
+    zone: Option<String>,
     /// Length of the maintenance period from now, such as 2h (at most 30d)
     #[arg(long = "for", value_name = "DURATION", value_parser = parse_duration)]
     #[arg(required_unless_present = "end")]
@@ -48,11 +48,11 @@ pub(super) async fn run(
     let period = period.filter(|_| !end).unwrap_or_default();
     let seconds = period.as_secs().saturating_add(u64::from(period.subsec_nanos() > 0));
     let (endpoint, kind, flag) = match zone {
-Some(_) => (endpoints::SET_ZONE_MAINTENANCE, "Zone ", "--zone "),
-None => (endpoints::SET_MAINTENANCE, "", ""),
-};
-let name = zone.or(node).unwrap_or_default();
-let report = admin.call(endpoint, [&name], &MaintenanceRequest { seconds }).await?;
+        Some(_) => (endpoints::SET_ZONE_MAINTENANCE, "Zone ", "--zone "),
+        None => (endpoints::SET_MAINTENANCE, "", ""),
+    };
+    let name = zone.or(node).unwrap_or_default();
+    let report = admin.call(endpoint, [&name], &MaintenanceRequest { seconds }).await?;
     let text = match seconds {
         0 => format!("{kind}{name} is not in maintenance. Self-healing applies to it.\n"),
         _ => format!(

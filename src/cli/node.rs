@@ -10,12 +10,12 @@ use quorate_admin::admin_api::{AdminError, CommitRequest, ErrorKind, RebuildAppr
 use quorate_cluster::membership::Liveness;
 use quorate_topology::{PlanReport, StageRequest};
 
-use super::stop_check::{self, StopCheckArgs};
 use super::OutputFormat;
 use super::client::AdminClient;
 use super::layout::{NodeListArgs, ReplacementArgs, render_plan, report_commit};
 use super::maintenance::{self, MaintenanceArgs};
 use super::report::Report;
+use super::stop_check::{self, StopCheckArgs};
 use super::transfers::WaitArgs;
 
 #[derive(Subcommand, Debug)]
@@ -64,11 +64,11 @@ pub(super) enum NodeCommand {
     /// The cluster re-replicates the data of a member that is down for longer than
     /// repair.out_after. During a maintenance period, it waits for the member instead.
     Maintenance(MaintenanceArgs),
-/// Check whether all data stays readable and writable if members stop now
-///
-/// Exits with 0 if the members may stop, and with 3 if they must not. Other members that are in
-/// maintenance count as down.
-OkToStop(StopCheckArgs),
+    /// Check whether all data stays readable and writable if members stop now
+    ///
+    /// Exits with 0 if the members may stop, and with 3 if they must not. Other members that are in
+    /// maintenance count as down.
+    OkToStop(StopCheckArgs),
 }
 
 /// Accepts only characters that are valid in node names, because the name becomes part of a URL.
@@ -117,7 +117,7 @@ pub(super) async fn run(
         NodeCommand::Remove { nodes, confirmation } => (nodes.into_removals(), confirmation),
         NodeCommand::Replace { pair, confirmation } => (pair.into_replacement(), confirmation),
         NodeCommand::OkToStop(args) => return stop_check::run(admin, args, output).await,
-NodeCommand::List => return maintenance::list(admin, output).await,
+        NodeCommand::List => return maintenance::list(admin, output).await,
         NodeCommand::Maintenance(args) => return maintenance::run(admin, args, output).await,
         NodeCommand::Rebuild { node, yes: _ } => {
             let approval = admin.call(endpoints::APPROVE_REBUILD, [&node], &()).await?;

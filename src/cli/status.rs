@@ -37,7 +37,7 @@ pub(super) fn render(status: &ClusterStatus) -> String {
 fn render_with(status: &ClusterStatus, healing: &[HealingMember]) -> String {
     let mut text = format!("{}  {}\n", status.health.level.name(), status.health.summary);
     text.push_str(&super::findings::render(&status.health.findings));
-text.push_str(&cluster_line(status));
+    text.push_str(&cluster_line(status));
     if let Some(plan) = &status.plan {
         let (changes, progress) = (plan.what.join(", "), progress_line(plan));
         text.push_str(&format!(
@@ -47,7 +47,7 @@ text.push_str(&cluster_line(status));
     text.push('\n');
     text.push_str(&nodes(status, healing));
     let is_new = |next: &&String| status.health.findings.iter().all(|it| it.next != **next);
-if let Some(next) = status.next.as_ref().filter(is_new) {
+    if let Some(next) = status.next.as_ref().filter(is_new) {
         text.push_str(&format!("\nNext: {next}\n"));
     }
     text

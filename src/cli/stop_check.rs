@@ -40,7 +40,11 @@ pub(super) struct StopCheckArgs {
 }
 
 /// Runs `quorate node ok-to-stop`.
-pub(super) async fn run(admin: &AdminClient, args: StopCheckArgs, output: OutputFormat) -> anyhow::Result<Report> {
+pub(super) async fn run(
+    admin: &AdminClient,
+    args: StopCheckArgs,
+    output: OutputFormat,
+) -> anyhow::Result<Report> {
     // A request without members refers to the node that receives it.
     let StopCheckArgs { nodes, zone, is_self: _, ignored_buckets, wait, timeout } = args;
     let request = StopRequest { nodes, zone, ignored_buckets };

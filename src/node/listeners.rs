@@ -4,8 +4,8 @@
 use std::future::Future;
 use std::net::SocketAddr;
 
-use futures_util::FutureExt;
 use axum::body::Body;
+use futures_util::FutureExt;
 use http::{Request, Response};
 
 use quorate_access::audit::{Api, Recorder};
@@ -15,7 +15,8 @@ use quorate_network::http::{Environment, Limits, Listener, Server, Tls};
 pub(super) struct HttpListeners {
     pub(super) environment: Environment,
     pub(super) limits: Limits,
-    pub(super) recorder: Recorder, pub(super) drain: crate::drain::Drain,
+    pub(super) recorder: Recorder,
+    pub(super) drain: crate::drain::Drain,
     pub(super) servers: Vec<Server>,
 }
 
@@ -35,10 +36,12 @@ impl HttpListeners {
         let port = Listener::bind(name, address, self.limits, tls).await?;
         let (recorder, api) = (self.recorder.clone(), api_of(name));
         let drain = self.drain.clone();
-let recorded = move |request: Request<Body>| {
-let (drain, version) = (drain.clone(), request.version());
-recorder.serve(api, request, &service).map(move |response| drain.mark(version, response))
-};
+        let recorded = move |request: Request<Body>| {
+            let (drain, version) = (drain.clone(), request.version());
+            recorder
+                .serve(api, request, &service)
+                .map(move |response| drain.mark(version, response))
+        };
         self.servers.push(port.serve(self.environment.clone(), recorded));
         Ok(())
     }

@@ -26,7 +26,8 @@ struct PeerSnapshot {
     liveness: Liveness,
     round_trip_micros: u64,
     takes_writes: bool,
-    is_idle: bool, is_draining: bool,
+    is_idle: bool,
+    is_draining: bool,
     /// Whether the peer supports encryption, erasure coding, storage classes and quotas. `None`
     /// while the peer is starting and has not published its state.
     supports_storage_features: Option<bool>,
@@ -87,7 +88,8 @@ fn take_snapshot(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
                 liveness: peer.liveness,
                 round_trip_micros: micros.unwrap_or(1_000_000) / 1_000,
                 takes_writes: published_disk_state(&peer) != DiskState::Stopped,
-                is_idle: is_idle(&peer), is_draining: crate::drain::is_draining(&peer),
+                is_idle: is_idle(&peer),
+                is_draining: crate::drain::is_draining(&peer),
                 supports_storage_features: peer
                     .facts
                     .contains_key(facts::ZONE)
@@ -114,10 +116,10 @@ impl PeerView for GossipPeerView {
     }
 
     fn is_restarting(&self, node: NodeId) -> bool {
-self.snapshot.load().get(&node).is_some_and(|it| it.is_draining || it.revision.is_none())
-}
+        self.snapshot.load().get(&node).is_some_and(|it| it.is_draining || it.revision.is_none())
+    }
 
-fn are_idle(&self) -> bool {
+    fn are_idle(&self) -> bool {
         self.snapshot.load().values().all(|known| known.is_idle || known.liveness == Liveness::Down)
     }
 

@@ -32,7 +32,6 @@ use quorate_store::{
     RocksMeta, max_connections_for_limit, max_peer_connections, raise_descriptor_limit,
 };
 
-use super::drain::Drain;
 use super::addresses::resolve_addresses;
 use super::admin::control::AdminBackend;
 use super::admin::traffic::TrafficHistory;
@@ -42,6 +41,7 @@ use super::certificates;
 use super::config::{Config, Extensions, GeneratedSettings, InitialResources};
 use super::console::{self, ConsoleBackends, ConsoleHandlers};
 use super::discovery::Discovery;
+use super::drain::Drain;
 use super::layout_overrides::warn_about_overrides;
 use super::listeners::HttpListeners;
 use super::media::MediaSettings;
@@ -56,7 +56,6 @@ use super::services::start_background_work;
 use super::sizes;
 use super::sizes::max_concurrent_bodies;
 use super::start::{Node, NodeEnvironment, NodeSettings, StoredState};
-
 
 /// The key of the local row that stores the last advertised address.
 const ADVERTISED: &[u8] = b"advertised";
@@ -119,7 +118,8 @@ pub async fn serve_with(mut options: ServeOptions, extras: ServeExtras) -> anyho
     // Install the handlers first, so that these signals no longer kill the process. Without a
     // handler, PID 1 of a container would ignore them.
     let mut stop = StopSignals::watch()?;
-let (drain_time, stop_timeout) = (extras.extensions.node.drain_time, extras.extensions.node.stop_timeout);
+    let (drain_time, stop_timeout) =
+        (extras.extensions.node.drain_time, extras.extensions.node.stop_timeout);
     let hangups = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     let running = tokio::select! {
         biased;
@@ -131,14 +131,17 @@ let (drain_time, stop_timeout) = (extras.extensions.node.drain_time, extras.exte
     };
     let result = running.wait_for_stop(&mut stop).await;
     // A node with a fatal fault must not continue to serve.
-if result.is_ok() { running.drain(drain_time, &mut stop).await; }
-running.stop(stop_timeout).await;
+    if result.is_ok() {
+        running.drain(drain_time, &mut stop).await;
+    }
+    running.stop(stop_timeout).await;
     result
 }
 
 /// A node that has started, with its listeners and its peer connections.
 struct RunningNode {
-    node: Arc<Node>, drain: Drain,
+    node: Arc<Node>,
+    drain: Drain,
     servers: Vec<Server>,
     logs: RequestLogs,
     transport: Arc<QuicTransport>,
@@ -198,7 +201,7 @@ impl RunningNode {
         let admin_backend =
             admin_backend(&config, &node, secrets, Discovery::start(&config, &node, &gossip))?;
         let drain = admin_backend.drain.clone();
-let logs = RequestLogs::start(&config, &node).await?;
+        let logs = RequestLogs::start(&config, &node).await?;
         let (tls, recorder) = (certificate.as_ref(), logs.recorder.clone());
         let servers =
             listen(&config, &extras.extensions, &admin_backend, tls, admin_port, recorder).await?;
@@ -243,17 +246,17 @@ let logs = RequestLogs::start(&config, &node).await?;
     }
 
     /// Keeps serving as an unready node until `time` has passed or another signal arrives.
-async fn drain(&self, time: Duration, stop: &mut StopSignals) {
-self.drain.begin(&self.node);
-log::info!(?time, "drain started");
-tokio::select! {
+    async fn drain(&self, time: Duration, stop: &mut StopSignals) {
+        self.drain.begin(&self.node);
+        log::info!(?time, "drain started");
+        tokio::select! {
             biased;
             _ = self.wait_for_stop(stop) => {}
             () = self.node.environment().clock.sleep(time) => {}
         }
-}
+    }
 
-async fn stop(self, timeout: Duration) {
+    async fn stop(self, timeout: Duration) {
         log::info!("shutdown started; waiting for in-flight requests");
         self.node.watch_hub.close();
         let stops = self.servers.into_iter().map(|server| server.stop(timeout));
@@ -453,7 +456,9 @@ fn admin_backend(
         other_peer_count: others.count(),
         is_provisioned: AtomicBool::new(false),
         started: node.environment().clock.monotonic(),
-        traffic: TrafficHistory::start(node), drain: Drain::new(), stop_cache: <_>::default(),
+        traffic: TrafficHistory::start(node),
+        drain: Drain::new(),
+        stop_cache: <_>::default(),
         secrets,
         peers,
     }))
@@ -496,7 +501,7 @@ async fn listen(
     let client_connections = Arc::new(Semaphore::new(connection_limit));
     let environment = Environment { clock, tasks, connections: client_connections };
     let drain = admin_backend.drain.clone();
-let mut listeners = HttpListeners { drain, environment, limits, recorder, servers: Vec::new() };
+    let mut listeners = HttpListeners { drain, environment, limits, recorder, servers: Vec::new() };
     let health = Arc::clone(admin_backend) as Arc<dyn Health>;
     let federation = super::federation::start(config, extensions, &admin_backend.node)?;
     let backends = (&admin_backend.node, health, Arc::clone(&federation));

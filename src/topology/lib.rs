@@ -52,7 +52,8 @@ mod widening;
 
 pub use doubling::DOUBLING_COMMAND;
 pub use healing::{
-    DEFAULT_REBUILD_AFTER, HealingMember, HealingReport, HealingSettings, MAINTENANCE_MAX, MemberSelector,
+    DEFAULT_REBUILD_AFTER, HealingMember, HealingReport, HealingSettings, MAINTENANCE_MAX,
+    MemberSelector,
 };
 pub use plan::{DangerPolicy, StageRequest, StagedChange};
 pub use proposal::TopologyError;

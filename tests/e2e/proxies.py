@@ -50,6 +50,8 @@ class Proxy:
         both.write_text(self.certificate.read_text() + key.read_text())
         said = re.search(rf"```{language}\n(.*?)```", MANUAL.read_text(), re.DOTALL)[1]
         for number, node in enumerate(cluster.nodes, 1):
+            if language == "haproxy" and f"server n{number} " not in said:
+                said += f"    server n{number} n{number}.example.org:9000\n"
             said = said.replace(f"n{number}.example.org:9000", f"127.0.0.1:{node.s3_port}")
         for name, here in {
             "/etc/ssl/s3-with-key.pem": both,

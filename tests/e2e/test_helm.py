@@ -4,6 +4,8 @@ import json
 import os
 import shutil
 import socket
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -16,7 +18,7 @@ from test_start import Bare
 pytestmark = pytest.mark.needs("helm", "iproute2")
 
 BODIES = {f"k{size}": data(size, size) for size in (10, 20 * KIB, MIB + 1)}
-SMALL = {"environment": {"QUORATE_CLUSTER__PARTITIONS": 16}, "disk": {"size": "1Gi"}}
+SMALL = {"environment": {"QUORATE_CLUSTER__PARTITIONS": 16}, "disk": {"size": "1Gi"}, "stop": {"drainSeconds": 0}}
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="creates network namespaces")
 
 
@@ -214,3 +216,22 @@ def test_an_empty_security_context_leaves_the_ids_to_openshift() -> None:
     assert context() == {**groups, "runAsUser": 10001}
     assert context(podSecurityContext={"runAsUser": 1000680000}) == {**groups, "runAsUser": 1000680000}
     assert context(podSecurityContext={"runAsUser": None}) == groups
+
+
+@needs_root
+@pytest.mark.lengthy
+def test_the_stop_hook_waits_for_the_previous_pod(install: Callable[..., Release]) -> None:
+    first, _, third = install(nodes=3, ip_version=4).pods
+    _, *hook = first.container["lifecycle"]["preStop"]["exec"]["command"]
+    assert "--timeout=1800s" in hook and pod_template()["spec"]["terminationGracePeriodSeconds"] == 1900
+    third.delete()
+
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(first.execute, *hook)
+        wait_until_seen_down(first, third)
+        assert not waiting.done()
+        third.recreate()
+        assert waiting.result().stdout == "OK to stop quorate-0\n"
+
+    first.delete()
+    check_objects(third)

@@ -65,7 +65,7 @@ const PATH_PARAMETERS: [(&str, &str, &str); 14] = [
     ("/v1/sites/{name}", "name", "The site name."),
     ("/v1/site/disabled-keys/{id}", "id", "The access key ID."),
     ("/v1/zones/{zone}", "zone", "The name of the zone."),
-("/v1/nodes/{name}", "name", "The member's name or node ID."),
+    ("/v1/nodes/{name}", "name", "The member's name or node ID."),
 ];
 
 /// Converts the name of an endpoint's constant to camel case.

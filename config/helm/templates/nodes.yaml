@@ -3,6 +3,7 @@
 {{- $usual := dict "QUORATE_NODE__CAPACITY" (printf "%sB" .Values.disk.size) }}
 {{- $_ := set $usual "QUORATE_ADMIN__LISTEN" ":9001" }}
 {{- $_ := set $usual "QUORATE_PEER__ADVERTISE" "[$(POD_IP)]:9002" }}
+{{- $_ := set $usual "QUORATE_NODE__DRAIN_TIME" (printf "%ds" (int .Values.stop.drainSeconds)) }}
 {{- /* The pod template must not depend on .Values.nodes, because a changed template restarts every pod. */}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -25,8 +26,8 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # Shutdown waits up to 10 s for in-flight requests, and then performs a final fsync.
-      terminationGracePeriodSeconds: 90
+      # After the check and the drain, shutdown waits for in-flight requests, and then performs a final fsync.
+      terminationGracePeriodSeconds: {{ add .Values.stop.waitSeconds .Values.stop.drainSeconds 90 }}
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -78,6 +79,19 @@ spec:
             - { name: admin, containerPort: 9001 }
             - { name: peer, containerPort: 9002, protocol: UDP }
             - { name: kv, containerPort: 9004 }
+          {{- if int .Values.stop.waitSeconds }}
+          # A pod is ready before it has caught up, so readiness alone would let the next pod stop too early.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - quorate
+                  - node
+                  - ok-to-stop
+                  - --self
+                  - --wait
+                  - --timeout={{ int .Values.stop.waitSeconds }}s
+          {{- end }}
           readinessProbe:
             httpGet: { path: /health/ready, port: admin }
             periodSeconds: 5

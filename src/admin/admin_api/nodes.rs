@@ -16,39 +16,39 @@ pub struct MaintenanceRequest {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StopRequest {
-/// The names or IDs of members.
-#[serde(default)]
-pub nodes: Vec<String>,
-/// A zone whose members would all stop.
-#[serde(default)]
-pub zone: Option<String>,
-/// The buckets whose outage is acceptable.
-#[serde(default)]
-pub ignored_buckets: Vec<String>,
+    /// The names or IDs of members.
+    #[serde(default)]
+    pub nodes: Vec<String>,
+    /// A zone whose members would all stop.
+    #[serde(default)]
+    pub zone: Option<String>,
+    /// The buckets whose outage is acceptable.
+    #[serde(default)]
+    pub ignored_buckets: Vec<String>,
 }
 
 /// The result of a check before stopping members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StopReport {
-/// Whether the members may stop now.
-pub is_ok: bool,
-/// The names of the members that were checked.
-pub nodes: Vec<String>,
-/// The reasons why the members must not stop.
-pub obstacles: Vec<StopObstacle>,
+    /// Whether the members may stop now.
+    pub is_ok: bool,
+    /// The names of the members that were checked.
+    pub nodes: Vec<String>,
+    /// The reasons why the members must not stop.
+    pub obstacles: Vec<StopObstacle>,
 }
 
 /// A reason why members must not stop.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StopObstacle {
-/// A stable code, such as `BUCKETS_UNAVAILABLE`.
-pub code: String,
-/// A description for operators.
-pub summary: String,
-/// The suggested next step.
-pub next: String,
-/// Whether the obstacle would remain even if all other members were healthy.
-pub is_permanent: bool,
-/// The names of all buckets in which requests would fail.
-pub buckets: Vec<String>,
+    /// A stable code, such as `BUCKETS_UNAVAILABLE`.
+    pub code: String,
+    /// A description for operators.
+    pub summary: String,
+    /// The suggested next step.
+    pub next: String,
+    /// Whether the obstacle would remain even if all other members were healthy.
+    pub is_permanent: bool,
+    /// The names of all buckets in which requests would fail.
+    pub buckets: Vec<String>,
 }

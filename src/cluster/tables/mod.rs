@@ -60,8 +60,8 @@ pub use quorum::{
 pub use repair::anti_entropy::{BucketView, SloppyBuckets};
 pub use repair::anti_entropy::{
     ExchangeSummary, Inventory, NodeRepairStatus, OperatorCommand, PartitionRedundancy,
-    REPAIR_SERVICE, RedundancySummary, Repair, RepairBacklog, RepairSettings, ReplicationFactorRange,
-    Verification, VerificationState,
+    REPAIR_SERVICE, RedundancySummary, Repair, RepairBacklog, RepairSettings,
+    ReplicationFactorRange, Verification, VerificationState,
 };
 pub use repair::hints::{ExtentPusher, Hints};
 pub use replica::catch_up::{CatchUpState, METADATA_PARTITION};

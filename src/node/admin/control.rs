@@ -58,7 +58,9 @@ pub(crate) struct AdminBackend {
     pub(crate) started: Monotonic,
     pub(crate) traffic: TrafficHistory,
     pub(crate) secrets: Secrets,
-    pub(crate) peers: Arc<PeerReadiness>, pub(crate) drain: crate::drain::Drain, pub(crate) stop_cache: super::stop_check::StopCache,
+    pub(crate) peers: Arc<PeerReadiness>,
+    pub(crate) drain: crate::drain::Drain,
+    pub(crate) stop_cache: super::stop_check::StopCache,
 }
 
 impl AdminBackend {
@@ -188,7 +190,9 @@ impl Health for AdminBackend {
         self.is_cluster_served().await
     }
 
-async fn is_ok_to_stop(&self) -> bool { self.check_own_stop().await }
+    async fn is_ok_to_stop(&self) -> bool {
+        self.check_own_stop().await
+    }
 }
 
 #[async_trait]
@@ -206,7 +210,10 @@ impl ClusterControl for AdminBackend {
         let has_sloppy_bucket =
             || self.node.registry().buckets().iter().any(|it| it.level.is_sloppy());
         let reason = "the root credential and the initial buckets are still being created";
-        self.unavailable_reason().or_else(|| self.drain.unready_reason()).or_else(|| { self.peers
+        self.unavailable_reason()
+            .or_else(|| self.drain.unready_reason())
+            .or_else(|| {
+                self.peers
                     .unready_reason(self.node.environment().clock.monotonic(), has_sloppy_bucket)
             })
             .or_else(|| is_provisioning().then(|| reason.to_owned()))

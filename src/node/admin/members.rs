@@ -8,7 +8,7 @@ use quorate_admin::admin_api::{
 };
 use quorate_base::ring::Layout;
 use quorate_cluster::tables::Outcome;
-use quorate_topology::{MemberSelector, DangerPolicy, HealingReport, LayoutInfo, TopologyError};
+use quorate_topology::{DangerPolicy, HealingReport, LayoutInfo, MemberSelector, TopologyError};
 
 use super::control::AdminBackend;
 use super::init::{any_peer_has_layout, init_advice};
@@ -88,10 +88,18 @@ impl AdminBackend {
         let (layout, topology) = (self.current_layout()?, &self.node.topology);
         let Some((name, request)) = change else { return Ok(topology.healing_report(&layout)) };
         self.set_maintenance(MemberSelector::Name(name), request).await
-}
+    }
 
-pub(super) async fn set_maintenance(&self, members: MemberSelector<'_>, request: MaintenanceRequest) -> Result<HealingReport, AdminError> {
-let changed = self.node.topology.set_maintenance_of(members, Duration::from_secs(request.seconds)).await;
+    pub(super) async fn set_maintenance(
+        &self,
+        members: MemberSelector<'_>,
+        request: MaintenanceRequest,
+    ) -> Result<HealingReport, AdminError> {
+        let changed = self
+            .node
+            .topology
+            .set_maintenance_of(members, Duration::from_secs(request.seconds))
+            .await;
         changed.map_err(|error| match error {
             TopologyError::Refused(_) => self.topology_error(error).next("quorate node list"),
             error => self.topology_error(error),

@@ -1,17 +1,17 @@
 //! The handlers of the admin endpoints that need more of the node than `ClusterControl` offers.
 
-use quorate_topology::MemberSelector;
 use quorate_admin::admin_api::{Routes, endpoints};
+use quorate_topology::MemberSelector;
 
 use super::control::AdminBackend;
 
 /// Returns the handlers that receive the [`AdminBackend`] itself. Add one with [`Routes::serve`].
 pub(crate) fn handlers() -> Routes<AdminBackend> {
     Routes::<AdminBackend>::default()
-.serve(endpoints::OK_TO_STOP, async |call| call.control.check_stop(call.input?).await)
-.serve(endpoints::SET_ZONE_MAINTENANCE, async |call| {
-call.control.set_maintenance(MemberSelector::Zone(&call.path[0]), call.input?).await
-})
+        .serve(endpoints::OK_TO_STOP, async |call| call.control.check_stop(call.input?).await)
+        .serve(endpoints::SET_ZONE_MAINTENANCE, async |call| {
+            call.control.set_maintenance(MemberSelector::Zone(&call.path[0]), call.input?).await
+        })
         .serve(endpoints::UPGRADE_STATUS, async |call| call.control.upgrade_status())
         .serve(endpoints::HOLD_UPGRADE, async |call| call.control.hold_upgrade().await)
         .serve(endpoints::FINALIZE_UPGRADE, async |call| {

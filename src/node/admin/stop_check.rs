@@ -12,7 +12,9 @@ use futures_util::future::join3;
 use crate::drain::is_draining;
 use crate::quorum::ability;
 use crate::start::Node;
-use quorate_admin::admin_api::{AdminError, ErrorKind, HintsReport, StopObstacle, StopReport, StopRequest};
+use quorate_admin::admin_api::{
+    AdminError, ErrorKind, HintsReport, StopObstacle, StopReport, StopRequest,
+};
 use quorate_base::consensus::majority;
 use quorate_base::env::Monotonic;
 use quorate_base::ring::Layout;
@@ -42,7 +44,8 @@ impl AdminBackend {
         let layout = self.current_layout()?;
         let names = request.nodes.iter().map(|name| MemberSelector::Name(name));
         let own = self.node.coordinator.context().node.to_string();
-        let mut selectors: Vec<_> = names.chain(request.zone.as_deref().map(MemberSelector::Zone)).collect();
+        let mut selectors: Vec<_> =
+            names.chain(request.zone.as_deref().map(MemberSelector::Zone)).collect();
         if selectors.is_empty() {
             selectors.push(MemberSelector::Name(&own));
         }
@@ -59,7 +62,8 @@ impl AdminBackend {
     /// Returns whether this node may stop, and limits the load that anonymous callers can cause.
     pub(super) async fn check_own_stop(&self) -> bool {
         let (clock, mut cached) = (&self.node.environment().clock, self.stop_cache.lock().await);
-        if let Some((_, is_ok)) = cached.filter(|(at, _)| clock.monotonic().since(*at) < CACHE_TTL) {
+        if let Some((_, is_ok)) = cached.filter(|(at, _)| clock.monotonic().since(*at) < CACHE_TTL)
+        {
             return is_ok;
         }
         // A caller that disconnects must not make room for another check.
@@ -76,7 +80,11 @@ impl Node {
     /// # Errors
     /// Returns an error if the cluster is not initialized, or if local storage fails.
     #[doc(hidden)]
-    pub async fn ok_to_stop(&self, nodes: &BTreeSet<NodeId>, ignored: &[String]) -> Result<StopReport, ReplicationError> {
+    pub async fn ok_to_stop(
+        &self,
+        nodes: &BTreeSet<NodeId>,
+        ignored: &[String],
+    ) -> Result<StopReport, ReplicationError> {
         // A member that returns during the queries is not covered by their results.
         let mut absent = self.absent_members(&*self.coordinator.layout()?);
         let (backlog, hints, ()) =
@@ -95,7 +103,8 @@ impl Node {
 
     fn sorted_names(&self, nodes: &BTreeSet<NodeId>) -> Vec<String> {
         let known = self.names();
-        let mut names: Vec<_> = nodes.iter().map(|it| quorate_base::types::name_of(&known, *it)).collect();
+        let mut names: Vec<_> =
+            nodes.iter().map(|it| quorate_base::types::name_of(&known, *it)).collect();
         names.sort();
         names
     }
@@ -105,18 +114,31 @@ impl Node {
         let mut peers = self.peers();
         peers.retain(|peer| !is_draining(peer));
         let mut members = self.topology.healing_report(layout).members;
-        members.retain(|it| it.maintenance_seconds.is_some() || ability(&peers, it.node_id) != NodeAbility::Up);
+        members.retain(|it| {
+            it.maintenance_seconds.is_some() || ability(&peers, it.node_id) != NodeAbility::Up
+        });
         members.iter().map(|member| member.node_id).collect()
     }
 
     /// Returns the quorums that `nodes` break by themselves, and those that they break together
     /// with the `absent` members.
-    fn quorum_obstacles(&self, layout: &Layout, nodes: &BTreeSet<NodeId>, absent: &BTreeSet<NodeId>, ignored: &[String]) -> Vec<StopObstacle> {
+    fn quorum_obstacles(
+        &self,
+        layout: &Layout,
+        nodes: &BTreeSet<NodeId>,
+        absent: &BTreeSet<NodeId>,
+        ignored: &[String],
+    ) -> Vec<StopObstacle> {
         let mut buckets = self.registry().buckets();
         buckets.retain(|bucket| !ignored.contains(&bucket.name.to_string()));
         let (voters, mut has_majority) = (layout.deciders().nodes, true);
-        let alone = ClusterView { layout, down: nodes.clone(), uncounted: UncountedReplicas::new() };
-        let now = ClusterView { layout, down: nodes | absent, uncounted: self.topology.uncounted(layout) };
+        let alone =
+            ClusterView { layout, down: nodes.clone(), uncounted: UncountedReplicas::new() };
+        let now = ClusterView {
+            layout,
+            down: nodes | absent,
+            uncounted: self.topology.uncounted(layout),
+        };
         let wait = match absent.is_empty() {
             true => "wait until the joining and rebuilding replicas have caught up".to_owned(),
             false => format!(
@@ -130,15 +152,22 @@ impl Node {
             let left = voters.iter().filter(|node| !view.down.contains(*node)).count();
             if has_majority && left < majority(voters.len()) {
                 has_majority = false;
-                let summary = format!("only {left} of {} metadata voters would remain", voters.len());
+                let summary =
+                    format!("only {left} of {} metadata voters would remain", voters.len());
                 let next = next("stop fewer nodes at a time, or add nodes");
-                obstacles.push(StopObstacle { is_permanent, ..obstacle("NO_METADATA_QUORUM", summary, next) });
+                obstacles.push(StopObstacle {
+                    is_permanent,
+                    ..obstacle("NO_METADATA_QUORUM", summary, next)
+                });
             }
             let names = view.take_unavailable(&mut buckets);
             if !names.is_empty() {
                 let count = counted(names.len() as u64, "bucket");
-                let summary = format!("requests would fail in {count}: {}", abbreviated_list(&names));
-                let next = next("stop fewer nodes at a time, or accept a bucket's outage with --ignore-bucket NAME");
+                let summary =
+                    format!("requests would fail in {count}: {}", abbreviated_list(&names));
+                let next = next(
+                    "stop fewer nodes at a time, or accept a bucket's outage with --ignore-bucket NAME",
+                );
                 let found = obstacle("BUCKETS_UNAVAILABLE", summary, next);
                 obstacles.push(StopObstacle { is_permanent, buckets: names, ..found });
             }
@@ -147,13 +176,19 @@ impl Node {
     }
 
     /// Returns the reasons why the remaining replicas may lack data.
-    fn repair_obstacles(&self, backlog: &RepairBacklog, hints: &HintsReport, nodes: &BTreeSet<NodeId>) -> Vec<StopObstacle> {
+    fn repair_obstacles(
+        &self,
+        backlog: &RepairBacklog,
+        hints: &HintsReport,
+        nodes: &BTreeSet<NodeId>,
+    ) -> Vec<StopObstacle> {
         let list = |nodes: &BTreeSet<NodeId>| abbreviated_list(&self.sorted_names(nodes));
         let (mut obstacles, mut uncertain) = (Vec::new(), backlog.uncertain.clone());
         let unheard = self.names().into_iter().filter(|(_, name)| hints.unheard.contains(name));
         uncertain.extend(unheard.map(|(node, _)| node).filter(|it| self.coordinator.is_live(*it)));
         if !uncertain.is_empty() {
-            let summary = format!("{} did not respond, or reported other members as down", list(&uncertain));
+            let summary =
+                format!("{} did not respond, or reported other members as down", list(&uncertain));
             let next = "try again; if this persists, check the network between the nodes";
             obstacles.push(obstacle("STATE_UNKNOWN", summary, next));
         }
@@ -167,16 +202,26 @@ impl Node {
             obstacles.push(obstacle("NOT_VERIFIED", summary, next));
         }
         if !backlog.lacking_data.is_empty() {
-            let summary = format!("object data is still missing on {}", list(&backlog.lacking_data));
-            let next = "wait for repair; if 'quorate status' reports lost objects, replace or delete them";
+            let summary =
+                format!("object data is still missing on {}", list(&backlog.lacking_data));
+            let next =
+                "wait for repair; if 'quorate status' reports lost objects, replace or delete them";
             obstacles.push(obstacle("BYTES_MISSING", summary, next));
         }
         let stopping = self.sorted_names(nodes);
-        let awaited = hints.hints.iter().filter(|it| it.liveness == Liveness::Up && !stopping.contains(&it.kept_for));
+        let awaited = hints
+            .hints
+            .iter()
+            .filter(|it| it.liveness == Liveness::Up && !stopping.contains(&it.kept_for));
         let rows: u64 = awaited.map(|it| it.rows).sum();
         if rows > 0 {
-            let summary = format!("the remaining replicas still wait for {}", counted(rows, "hinted write"));
-            obstacles.push(obstacle("HINTS_PENDING", summary, "wait; 'quorate hints' shows the progress"));
+            let summary =
+                format!("the remaining replicas still wait for {}", counted(rows, "hinted write"));
+            obstacles.push(obstacle(
+                "HINTS_PENDING",
+                summary,
+                "wait; 'quorate hints' shows the progress",
+            ));
         }
         obstacles
     }

@@ -3,8 +3,8 @@
 //! Every figure is the worst case over all partitions and over all choices of failing nodes. A node
 //! that is down, and a replica that does not count toward quorums, has already failed.
 
-use std::sync::Arc;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::quorum::ability;
 use crate::start::Node;
@@ -21,7 +21,11 @@ use super::health::availability::NodeAbility;
 use super::health::ranges::{metadata_replicas, replicas_needed};
 
 /// A layout with the failures that have already happened.
-pub(super) struct ClusterView<'a> { pub(super) layout: &'a Layout, pub(super) down: BTreeSet<NodeId>, pub(super) uncounted: UncountedReplicas, }
+pub(super) struct ClusterView<'a> {
+    pub(super) layout: &'a Layout,
+    pub(super) down: BTreeSet<NodeId>,
+    pub(super) uncounted: UncountedReplicas,
+}
 
 fn smaller(one: Option<Tolerance>, other: Option<Tolerance>) -> Option<Tolerance> {
     let (one, other) = one.zip(other)?;
@@ -109,43 +113,55 @@ impl ClusterView<'_> {
     }
 
     /// Evaluates the object records and the key-value entries of a bucket.
-fn metadata(&self, bucket: &BucketRecord) -> Option<Survival> {
-let (n, level) = (usize::from(bucket.n), bucket.level);
-let kv_level = if bucket.settings.kv == KvMode::Strong { Level::Strong } else { level };
-let index = shards(bucket).into_iter().flat_map(|it| self.layout.partitions_of_shard(&it));
-index.flat_map(|it| [level, kv_level].map(|level| self.records(it, n, level))).reduce(weaker)
-}
+    fn metadata(&self, bucket: &BucketRecord) -> Option<Survival> {
+        let (n, level) = (usize::from(bucket.n), bucket.level);
+        let kv_level = if bucket.settings.kv == KvMode::Strong { Level::Strong } else { level };
+        let index = shards(bucket).into_iter().flat_map(|it| self.layout.partitions_of_shard(&it));
+        index
+            .flat_map(|it| [level, kv_level].map(|level| self.records(it, n, level)))
+            .reduce(weaker)
+    }
 
-/// Returns whether replicated bodies can be read and written, or bodies in `code` can be read.
-/// A write falls back to replicas if too few nodes are up for its code.
-fn serves_bodies(&self, n: usize, level: Level, code: Option<Code>) -> bool {
-self.layout.ring_partitions().all(|partition| {
-let Some(code) = code else { return self.records(partition, n, level).available.is_some() };
-let spare = match self.fragments(partition, code, n, level) {
-Some(survival) if level.writes(n) > 1 => survival.recent_writes,
-Some(survival) => survival.available,
-None => self.tolerance(partition, ReplicaSet::of(self.layout, partition).all(), code.data()),
-};
-spare.is_some()
-})
-}
+    /// Returns whether replicated bodies can be read and written, or bodies in `code` can be read.
+    /// A write falls back to replicas if too few nodes are up for its code.
+    fn serves_bodies(&self, n: usize, level: Level, code: Option<Code>) -> bool {
+        self.layout.ring_partitions().all(|partition| {
+            let Some(code) = code else {
+                return self.records(partition, n, level).available.is_some();
+            };
+            let spare = match self.fragments(partition, code, n, level) {
+                Some(survival) if level.writes(n) > 1 => survival.recent_writes,
+                Some(survival) => survival.available,
+                None => self.tolerance(
+                    partition,
+                    ReplicaSet::of(self.layout, partition).all(),
+                    code.data(),
+                ),
+            };
+            spare.is_some()
+        })
+    }
 
-/// Removes the buckets in which some requests fail, and returns their names.
-pub(super) fn take_unavailable(&self, buckets: &mut Vec<Arc<BucketRecord>>) -> Vec<String> {
-// Most buckets have the same settings, so the ring is visited only a few times.
-let mut served = BTreeMap::new();
-let unavailable = buckets.extract_if(.., |bucket| {
-let (n, level) = (usize::from(bucket.n), bucket.level);
-let mut codes = bucket.settings.codes.iter().copied().map(Some).chain([None]);
-self.metadata(bucket).is_none_or(|it| it.available.is_none())
-|| !codes.all(|code| *served.entry((n, level, code)).or_insert_with(|| self.serves_bodies(n, level, code)))
-});
-unavailable.map(|bucket| bucket.name.to_string()).collect()
-}
+    /// Removes the buckets in which some requests fail, and returns their names.
+    pub(super) fn take_unavailable(&self, buckets: &mut Vec<Arc<BucketRecord>>) -> Vec<String> {
+        // Most buckets have the same settings, so the ring is visited only a few times.
+        let mut served = BTreeMap::new();
+        let unavailable = buckets.extract_if(.., |bucket| {
+            let (n, level) = (usize::from(bucket.n), bucket.level);
+            let mut codes = bucket.settings.codes.iter().copied().map(Some).chain([None]);
+            self.metadata(bucket).is_none_or(|it| it.available.is_none())
+                || !codes.all(|code| {
+                    *served
+                        .entry((n, level, code))
+                        .or_insert_with(|| self.serves_bodies(n, level, code))
+                })
+        });
+        unavailable.map(|bucket| bucket.name.to_string()).collect()
+    }
 
-fn parts(&self, bucket: &BucketRecord) -> Vec<BucketPart> {
-let (layout, n, level) = (self.layout, usize::from(bucket.n), bucket.level);
-let bodies = layout.ring_partitions().map(|it| self.replicas(it, n, level));
+    fn parts(&self, bucket: &BucketRecord) -> Vec<BucketPart> {
+        let (layout, n, level) = (self.layout, usize::from(bucket.n), bucket.level);
+        let bodies = layout.ring_partitions().map(|it| self.replicas(it, n, level));
         let mut parts = vec![
             ("metadata".to_owned(), self.metadata(bucket)),
             ("replicated bodies".to_owned(), bodies.reduce(weaker)),

@@ -99,18 +99,22 @@ pub struct NodeExtensions {
     /// Directories for the object data of the storage classes that use fast disks.
     #[serde(deserialize_with = "list")]
     pub fast_disks: Vec<PathBuf>,
-/// Time for which a stopping node is unready but still accepts requests.
-#[serde(deserialize_with = "duration::deserialize")]
-pub drain_time: Duration,
-/// Time that in-flight requests get to finish after the drain.
-#[serde(deserialize_with = "duration::deserialize")]
-pub stop_timeout: Duration,
+    /// Time for which a stopping node is unready but still accepts requests.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub drain_time: Duration,
+    /// Time that in-flight requests get to finish after the drain.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub stop_timeout: Duration,
 }
 
 impl Default for NodeExtensions {
-fn default() -> Self {
-Self { fast_disks: Vec::new(), drain_time: Duration::ZERO, stop_timeout: Duration::from_secs(10) }
-}
+    fn default() -> Self {
+        Self {
+            fast_disks: Vec::new(),
+            drain_time: Duration::ZERO,
+            stop_timeout: Duration::from_secs(10),
+        }
+    }
 }
 
 impl Extensions {
@@ -130,7 +134,9 @@ impl Extensions {
         let fast_disks: Vec<_> =
             self.node.fast_disks.iter().map(|it| it.display().to_string()).collect();
         vec![
-            ("node.fast_disks", fast_disks.join(", ")),("node.drain_time", duration::format_duration(self.node.drain_time)),("node.stop_timeout", duration::format_duration(self.node.stop_timeout)),
+            ("node.fast_disks", fast_disks.join(", ")),
+            ("node.drain_time", duration::format_duration(self.node.drain_time)),
+            ("node.stop_timeout", duration::format_duration(self.node.stop_timeout)),
             ("s3.ignored_headers", names.join(", ")),
             ("s3.private_buckets", self.s3.private_buckets.to_string()),
             ("oidc.console_userinfo", self.oidc.console_userinfo.as_str().to_owned()),

@@ -8,8 +8,8 @@ use std::time::Duration;
 use crate::plan::with_rebalance_change;
 use crate::proposal::TopologyError;
 use crate::service::Topology;
-use quorate_base::types::{NodeId, Zone};
 use quorate_base::ring::{Layout, LayoutDraft};
+use quorate_base::types::{NodeId, Zone};
 use quorate_cluster::membership::facts;
 
 use super::report::HealingReport;
@@ -24,29 +24,36 @@ const AFTER_CANCELLATION: Duration = Duration::from_secs(24 * 3_600);
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum MemberSelector<'a> {
-/// The member with this name or ID.
-Name(&'a str),
-/// All members of this zone.
-Zone(&'a str),
+    /// The member with this name or ID.
+    Name(&'a str),
+    /// All members of this zone.
+    Zone(&'a str),
 }
 
 impl Topology {
-/// Returns the members that `selector` names.
-///
-/// # Errors
-/// Returns [`TopologyError::Refused`] if no member matches, or if a name is ambiguous.
-#[doc(hidden)]
-pub fn select_members(&self, layout: &Layout, selector: MemberSelector<'_>) -> Result<Vec<NodeId>, TopologyError> {
-let zone = match selector {
-MemberSelector::Name(name) => return Ok(vec![self.member(layout.members(), name)?.node]),
-MemberSelector::Zone(zone) => Zone::new(zone),
-};
-let members = layout.members().iter().filter(|member| member.zone == zone);
-let nodes: Vec<NodeId> = members.map(|member| member.node).collect();
-if nodes.is_empty() { return Err(TopologyError::Refused(format!("no member is in zone {zone}"))); }
-Ok(nodes)
-}
-
+    /// Returns the members that `selector` names.
+    ///
+    /// # Errors
+    /// Returns [`TopologyError::Refused`] if no member matches, or if a name is ambiguous.
+    #[doc(hidden)]
+    pub fn select_members(
+        &self,
+        layout: &Layout,
+        selector: MemberSelector<'_>,
+    ) -> Result<Vec<NodeId>, TopologyError> {
+        let zone = match selector {
+            MemberSelector::Name(name) => {
+                return Ok(vec![self.member(layout.members(), name)?.node]);
+            }
+            MemberSelector::Zone(zone) => Zone::new(zone),
+        };
+        let members = layout.members().iter().filter(|member| member.zone == zone);
+        let nodes: Vec<NodeId> = members.map(|member| member.node).collect();
+        if nodes.is_empty() {
+            return Err(TopologyError::Refused(format!("no member is in zone {zone}")));
+        }
+        Ok(nodes)
+    }
 
     fn time_after(&self, period: Duration) -> u64 {
         let millis = u64::try_from(period.as_millis()).unwrap_or(u64::MAX);
@@ -65,16 +72,20 @@ Ok(nodes)
         period: Duration,
     ) -> Result<HealingReport, TopologyError> {
         self.set_maintenance_of(MemberSelector::Name(name), period).await
-}
+    }
 
-/// Sets the maintenance period of all selected members in one layout change.
-///
-/// # Errors
-/// Returns the errors of [`Topology::set_maintenance`].
-#[doc(hidden)]
-pub async fn set_maintenance_of(&self, selector: MemberSelector<'_>, period: Duration) -> Result<HealingReport, TopologyError> {
-let (MemberSelector::Name(name) | MemberSelector::Zone(name)) = selector;
-let reject = |cause: String| {
+    /// Sets the maintenance period of all selected members in one layout change.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Topology::set_maintenance`].
+    #[doc(hidden)]
+    pub async fn set_maintenance_of(
+        &self,
+        selector: MemberSelector<'_>,
+        period: Duration,
+    ) -> Result<HealingReport, TopologyError> {
+        let (MemberSelector::Name(name) | MemberSelector::Zone(name)) = selector;
+        let reject = |cause: String| {
             TopologyError::Refused(format!("cannot change the maintenance of {name}: {cause}"))
         };
         if period > MAINTENANCE_MAX {
@@ -88,13 +99,13 @@ let reject = |cause: String| {
         }
         let change = |layout: &Layout| {
             let nodes = self.select_members(layout, selector)?;
-Ok(with_rebalance_change(layout, |rebalance| {
-let periods = &mut rebalance.healing.maintenance;
-periods.retain(|node, _| !nodes.contains(node));
-if !period.is_zero() {
-periods.extend(nodes.iter().map(|node| (*node, self.time_after(period))));
-}
-}))
+            Ok(with_rebalance_change(layout, |rebalance| {
+                let periods = &mut rebalance.healing.maintenance;
+                periods.retain(|node, _| !nodes.contains(node));
+                if !period.is_zero() {
+                    periods.extend(nodes.iter().map(|node| (*node, self.time_after(period))));
+                }
+            }))
         };
         let layout = self.change(change).await?;
         self.wake_healer();

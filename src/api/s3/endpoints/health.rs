@@ -20,8 +20,10 @@ pub trait Health: Send + Sync + 'static {
     /// method never waits for other nodes.
     async fn is_cluster_fit(&self) -> bool;
 
-/// Returns whether all data stays readable and writable if this node stops now.
-async fn is_ok_to_stop(&self) -> bool { false }
+    /// Returns whether all data stays readable and writable if this node stops now.
+    async fn is_ok_to_stop(&self) -> bool {
+        false
+    }
 }
 
 /// Returns the health check that `request` selects. A signed request, or a request for an existing
@@ -40,10 +42,11 @@ pub(crate) fn requested_check(
 /// Runs a health check. The response is only "yes" or "no", because the endpoint is
 /// unauthenticated.
 pub(crate) async fn respond(check: HealthCheck, request: &Request, node: &dyn Health) -> Reply {
-let asks_to_stop = check == HealthCheck::ReadyAndCluster && request.query.get("maintenance") == Some("true");
+    let asks_to_stop =
+        check == HealthCheck::ReadyAndCluster && request.query.get("maintenance") == Some("true");
     let is_healthy = match check {
         _ if asks_to_stop => node.is_ok_to_stop().await,
-HealthCheck::Live => true,
+        HealthCheck::Live => true,
         HealthCheck::Ready => node.is_ready(),
         HealthCheck::Cluster => node.is_cluster_fit().await,
         HealthCheck::ReadyAndCluster => node.is_ready() && node.is_cluster_fit().await,
@@ -51,7 +54,7 @@ HealthCheck::Live => true,
     let (status, text) = match is_healthy {
         true => (StatusCode::OK, "yes\n"),
         false if asks_to_stop => (StatusCode::PRECONDITION_FAILED, "no\n"),
-false => (StatusCode::SERVICE_UNAVAILABLE, "no\n"),
+        false => (StatusCode::SERVICE_UNAVAILABLE, "no\n"),
     };
     let mut reply = Response::new(Body::from(text));
     *reply.status_mut() = status;

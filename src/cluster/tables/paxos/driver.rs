@@ -105,8 +105,8 @@ pub(super) struct ProposerDriver {
     pub(super) newer_config: Option<VoterConfigNumber>,
     /// The other gateway whose ballot preempted the current attempt, if any.
     pub(super) rival: Option<NodeId>,
-/// Whether a replica has rejected any attempt in favor of a higher ballot.
-pub(super) was_preempted: bool,
+    /// Whether a replica has rejected any attempt in favor of a higher ballot.
+    pub(super) was_preempted: bool,
 }
 
 impl Coordinator {
@@ -411,7 +411,7 @@ impl ProposerDriver {
                 }) = &answer
                 {
                     self.observe_bucket_epoch((from, request), seen.era);
-self.was_preempted = true;
+                    self.was_preempted = true;
                     if seen.node != self.coordinator.context.node && seen.era == self.operation.era
                     {
                         self.rival = Some(seen.node);
@@ -518,13 +518,13 @@ self.was_preempted = true;
             return ReplicationError::Overtaken;
         }
         self.reasons.append(&mut self.coordinator.abstentions(&self.plan.owners).1);
-let reasons = if !self.reasons.is_empty() {
-self.reasons.render(&self.coordinator.peers.names())
-} else if self.was_preempted {
-"concurrent writes preempted this operation, possibly after it took effect".to_owned()
-} else {
-"too few replicas voted before the deadline".to_owned()
-};
+        let reasons = if !self.reasons.is_empty() {
+            self.reasons.render(&self.coordinator.peers.names())
+        } else if self.was_preempted {
+            "concurrent writes preempted this operation, possibly after it took effect".to_owned()
+        } else {
+            "too few replicas voted before the deadline".to_owned()
+        };
         // An operation that lacks a majority of promises never asks a replica to accept.
         let lacks_voters = self.voting.len() < self.plan.writes();
         ReplicationError::Unavailable {

@@ -13,7 +13,7 @@ use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
 use quorate_base::consensus::{Proposer, VoterConfig};
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
-use quorate_base::types::{OperationId, FailureCause, NodeId, ReplicaFailures};
+use quorate_base::types::{FailureCause, NodeId, OperationId, ReplicaFailures};
 
 use super::Coordinator;
 use super::batch::is_batchable;
@@ -92,35 +92,47 @@ impl Coordinator {
                 }
                 _ => false,
             };
-            if !may_retry { return resolved.map_err(|error| self.blame_abstentions(error, row, operation.n));
+            if !may_retry {
+                return resolved.map_err(|error| self.blame_abstentions(error, row, operation.n));
             }
             number = voting;
         }
     }
 
     /// Returns how many of `replicas` can vote, and a failure for each of the others.
-pub(super) fn abstentions(&self, replicas: &[NodeId]) -> (usize, ReplicaFailures) {
-let (mut voters, mut failures) = (replicas.len(), ReplicaFailures::default());
-for &node in replicas.iter().filter(|node| !self.paxos_state.can_all_vote(&[**node])) {
-voters -= 1;
-let reason = "the replica cannot vote until it has recovered".to_owned();
-failures.push(node, FailureCause::Rejected(reason));
-}
-(voters, failures)
-}
+    pub(super) fn abstentions(&self, replicas: &[NodeId]) -> (usize, ReplicaFailures) {
+        let (mut voters, mut failures) = (replicas.len(), ReplicaFailures::default());
+        for &node in replicas.iter().filter(|node| !self.paxos_state.can_all_vote(&[**node])) {
+            voters -= 1;
+            let reason = "the replica cannot vote until it has recovered".to_owned();
+            failures.push(node, FailureCause::Rejected(reason));
+        }
+        (voters, failures)
+    }
 
-/// Corrects the error of a client's operation that did not lose a race but lacked voters.
-fn blame_abstentions(&self, error: ReplicationError, row: &RowKey, n: usize) -> ReplicationError {
-if !matches!(error, ReplicationError::Overtaken) || !row.table.is_index() { return error; }
-let Ok(plan) = ReplicaPlan::for_row(&self.layout, row, n, Level::Strong) else { return error };
-let ((answered, failures), needed) = (self.abstentions(&plan.owners), plan.writes());
-if answered >= needed { return error; }
-let causes = failures.render(&self.peers.names());
-let reason = format!("partition {}: {causes}", plan.partition.as_u32());
-ReplicationError::Unavailable { answered, needed, outcome: Certainty::None, reason }
-}
+    /// Corrects the error of a client's operation that did not lose a race but lacked voters.
+    fn blame_abstentions(
+        &self,
+        error: ReplicationError,
+        row: &RowKey,
+        n: usize,
+    ) -> ReplicationError {
+        if !matches!(error, ReplicationError::Overtaken) || !row.table.is_index() {
+            return error;
+        }
+        let Ok(plan) = ReplicaPlan::for_row(&self.layout, row, n, Level::Strong) else {
+            return error;
+        };
+        let ((answered, failures), needed) = (self.abstentions(&plan.owners), plan.writes());
+        if answered >= needed {
+            return error;
+        }
+        let causes = failures.render(&self.peers.names());
+        let reason = format!("partition {}: {causes}", plan.partition.as_u32());
+        ReplicationError::Unavailable { answered, needed, outcome: Certainty::None, reason }
+    }
 
-async fn resolve_locked(
+    async fn resolve_locked(
         &self,
         row: &RowKey,
         request: PaxosOperation,
@@ -155,7 +167,8 @@ async fn resolve_locked(
             objections: ReplicaFailures::default(),
             reasons: ReplicaFailures::default(),
             newer_config: None,
-            rival: None, was_preempted: false,
+            rival: None,
+            was_preempted: false,
         };
         let outcome = driver.run(deadline, turn).await?;
         self.paxos_state.record_latest(row, driver.last_ballot_time, self.context.now());

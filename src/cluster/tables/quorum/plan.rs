@@ -183,8 +183,10 @@ pub trait PeerView: Send + Sync {
     /// Returns whether `node` appears to be alive.
     fn liveness(&self, node: NodeId) -> Liveness;
 
-/// Returns whether the node is about to stop, or has not finished starting.
-fn is_restarting(&self, _node: NodeId) -> bool { false }
+    /// Returns whether the node is about to stop, or has not finished starting.
+    fn is_restarting(&self, _node: NodeId) -> bool {
+        false
+    }
 
     /// Returns false if the disk of `node` is known to have failed.
     fn takes_writes(&self, node: NodeId) -> bool;

@@ -46,8 +46,9 @@ pub(crate) struct FailureState<'a> {
     missing_voters: Vec<&'a NodeStatus>,
     /// The self-healing state of the members.
     healing: &'a [HealingMember],
-/// Whether this node reaches at most half of the members, so the fault may be on its own side.
-may_be_isolated: bool, }
+    /// Whether this node reaches at most half of the members, so the fault may be on its own side.
+    may_be_isolated: bool,
+}
 
 fn names(nodes: &[&NodeStatus]) -> String {
     nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ")
@@ -77,8 +78,16 @@ impl<'a> FailureState<'a> {
         let (declared_lost, down) = nodes.iter().filter(is_down).partition(is_declared_lost);
         let rebuilding = nodes.iter().filter(|node| !is_down(node) && node.rebuilding.is_some());
         let members = || nodes.iter().filter(|node| node.member.is_member());
-let may_be_isolated = !missing_voters.is_empty() && 2 * members().filter(is_down).count() >= members().count();
-Self { may_be_isolated, down, rebuilding: rebuilding.collect(), declared_lost, missing_voters, healing: &[] }
+        let may_be_isolated = !missing_voters.is_empty()
+            && 2 * members().filter(is_down).count() >= members().count();
+        Self {
+            may_be_isolated,
+            down,
+            rebuilding: rebuilding.collect(),
+            declared_lost,
+            missing_voters,
+            healing: &[],
+        }
     }
 
     /// Makes the findings explain why the members that are down have not been marked out.
@@ -87,10 +96,10 @@ Self { may_be_isolated, down, rebuilding: rebuilding.collect(), declared_lost, m
     }
 
     fn isolation_caveat(&self) -> &'static str {
-if self.may_be_isolated { ISOLATION_ADVICE } else { "" }
-}
+        if self.may_be_isolated { ISOLATION_ADVICE } else { "" }
+    }
 
-/// Returns the step that brings back the members that are down, or `None` if there are none.
+    /// Returns the step that brings back the members that are down, or `None` if there are none.
     fn start_members(&self) -> Option<String> {
         let (names, caveat) = (names(&self.down), self.isolation_caveat());
         (!self.down.is_empty())
@@ -126,7 +135,8 @@ if self.may_be_isolated { ISOLATION_ADVICE } else { "" }
             let explanation = explanation.map(|text| format!("; {text}")).unwrap_or_default();
             let summary = format!("node {} ({}) is down{explanation}", node.name, node.address);
             let next = format!(
-                "{}start node {} if it is not running, and check its log; if its data is lost, {}", self.isolation_caveat(),
+                "{}start node {} if it is not running, and check its log; if its data is lost, {}",
+                self.isolation_caveat(),
                 node.name,
                 self.recovery_of(node, loses_data)
             );
@@ -224,7 +234,7 @@ pub(crate) fn stalled_plan(plan: &PlanProgress) -> Option<Finding> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{ISOLATION_ADVICE, FailureState, HealthCode};
+    use super::{FailureState, HealthCode, ISOLATION_ADVICE};
     use quorate_admin::admin_api::NodeStatus;
     use quorate_base::types::NodeId;
 
@@ -291,6 +301,9 @@ mod tests {
 
         assert_eq!(advice(&nodes(3, &[3]), &[], HealthCode::CapacityReached, command)[0], command);
         let blocked = advice(&nodes(3, &[2, 3]), &[], HealthCode::CapacityReached, command);
-        assert!(blocked[0].starts_with(&format!("first {ISOLATION_ADVICE}start n2, n3;")) && blocked[0].ends_with(command));
+        assert!(
+            blocked[0].starts_with(&format!("first {ISOLATION_ADVICE}start n2, n3;"))
+                && blocked[0].ends_with(command)
+        );
     }
 }

@@ -59,18 +59,26 @@ impl Repair {
     /// # Errors
     /// Returns the errors of [`Repair::inventory`].
     #[doc(hidden)]
-    pub async fn backlog(&self, nodes: &BTreeSet<NodeId>) -> Result<RepairBacklog, ReplicationError> {
+    pub async fn backlog(
+        &self,
+        nodes: &BTreeSet<NodeId>,
+    ) -> Result<RepairBacklog, ReplicationError> {
         let (layout, factor) = (self.coordinator.layout()?, self.max_replication_factor());
         let reports = self.gather_reports(&layout, OperatorCommand::Tell).await?;
-        let affected: BTreeSet<Partition> =
-            nodes.iter().flat_map(|node| ReplicaSet::partitions_of(&layout, *node, factor)).collect();
-        let mut backlog =
-            RepairBacklog { uncertain: self.uncertain_members(&layout, &reports), ..<_>::default() };
+        let affected: BTreeSet<Partition> = nodes
+            .iter()
+            .flat_map(|node| ReplicaSet::partitions_of(&layout, *node, factor))
+            .collect();
+        let mut backlog = RepairBacklog {
+            uncertain: self.uncertain_members(&layout, &reports),
+            ..<_>::default()
+        };
         let mut unverified = BTreeSet::new();
         for (node, report) in &reports {
             backlog.is_paused |= report.repair.paused;
             unverified.extend(report.outages.iter().flat_map(|it| &it.unverified).copied());
-            let lacks_data = report.partitions.iter().any(|it| it.5 > 0 && affected.contains(&it.0));
+            let lacks_data =
+                report.partitions.iter().any(|it| it.5 > 0 && affected.contains(&it.0));
             backlog.lacking_data.extend((lacks_data && !nodes.contains(node)).then_some(*node));
         }
         let inventory = self.assemble_inventory(&layout, reports);
@@ -88,10 +96,15 @@ impl Repair {
         Ok(backlog)
     }
 
-    fn uncertain_members(&self, layout: &Layout, reports: &BTreeMap<NodeId, NodeReport>) -> BTreeSet<NodeId> {
+    fn uncertain_members(
+        &self,
+        layout: &Layout,
+        reports: &BTreeMap<NodeId, NodeReport>,
+    ) -> BTreeSet<NodeId> {
         let members = layout.members().iter().map(|member| member.node);
         let (mut live, down): (BTreeSet<_>, BTreeSet<_>) = members.partition(|it| self.is_up(*it));
-        let disagrees = |report: &NodeReport| report.outages.as_ref().is_some_and(|it| it.down != down);
+        let disagrees =
+            |report: &NodeReport| report.outages.as_ref().is_some_and(|it| it.down != down);
         live.retain(|node| reports.get(node).is_none_or(disagrees));
         live
     }

@@ -35,9 +35,9 @@ pub(crate) struct NodeReport {
     pub(crate) partitions: Vec<PartitionReport>,
     #[serde(rename = "r")]
     pub(crate) repair: NodeRepairStatus,
-/// The observed outages, which earlier releases omit.
-#[serde(rename = "o", default)]
-pub(crate) outages: Option<super::backlog::OutageReport>,
+    /// The observed outages, which earlier releases omit.
+    #[serde(rename = "o", default)]
+    pub(crate) outages: Option<super::backlog::OutageReport>,
 }
 
 /// The repair status of one node.

@@ -23,8 +23,8 @@ pub(super) struct Redundancy {
 #[derive(Clone, Copy, Debug, Default)]
 struct Entry {
     urgent: bool,
-/// Whether a replica has returned since the start of the last successful round.
-had_outage: bool,
+    /// Whether a replica has returned since the start of the last successful round.
+    had_outage: bool,
     in_progress: bool,
     failures: u32,
     not_before: Option<Monotonic>,
@@ -43,8 +43,8 @@ pub(super) enum Urgency {
 #[derive(Debug, Default)]
 pub(super) struct RepairSchedule {
     entries: BTreeMap<Partition, Entry>,
-/// The members that were down when the scheduler last looked for returning replicas.
-pub(super) down: BTreeSet<NodeId>,
+    /// The members that were down when the scheduler last looked for returning replicas.
+    pub(super) down: BTreeSet<NodeId>,
 }
 
 impl RepairSchedule {
@@ -55,16 +55,16 @@ impl RepairSchedule {
     }
 
     /// Makes a partition due immediately because one of its replicas has returned.
-pub(super) fn record_outage(&mut self, partition: Partition) {
-self.expedite(partition);
-self.entries.entry(partition).or_default().had_outage = true;
-}
+    pub(super) fn record_outage(&mut self, partition: Partition) {
+        self.expedite(partition);
+        self.entries.entry(partition).or_default().had_outage = true;
+    }
 
-pub(super) fn had_outage(&self, partition: Partition) -> bool {
-self.entries.get(&partition).is_some_and(|entry| entry.had_outage)
-}
+    pub(super) fn had_outage(&self, partition: Partition) -> bool {
+        self.entries.get(&partition).is_some_and(|entry| entry.had_outage)
+    }
 
-/// Returns the next partition to repair. Partitions with the fewest verified replicas come
+    /// Returns the next partition to repair. Partitions with the fewest verified replicas come
     /// first, then those with the oldest verification. The partition counts as in progress until
     /// [`RepairSchedule::record_outcome`] is called.
     pub(super) fn next(
@@ -105,8 +105,8 @@ self.entries.get(&partition).is_some_and(|entry| entry.had_outage)
     ) {
         let entry = self.entries.entry(partition).or_default();
         entry.in_progress = false;
-// An entry that is urgent again may have had another outage during the round.
-entry.had_outage &= entry.urgent || outcome == RoundOutcome::Incomplete;
+        // An entry that is urgent again may have had another outage during the round.
+        entry.had_outage &= entry.urgent || outcome == RoundOutcome::Incomplete;
         match outcome {
             RoundOutcome::Verified => (entry.failures, entry.not_before) = (0, None),
             RoundOutcome::Incomplete => {

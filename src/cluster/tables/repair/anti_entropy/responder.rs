@@ -477,7 +477,11 @@ impl Repair {
             };
             Some(report)
         });
-        Ok(NodeReport { partitions: partitions.collect(), repair: self.progress(), outages: Some(self.outage_report(&layout)) })
+        Ok(NodeReport {
+            partitions: partitions.collect(),
+            repair: self.progress(),
+            outages: Some(self.outage_report(&layout)),
+        })
     }
 
     /// Applies an operator command.

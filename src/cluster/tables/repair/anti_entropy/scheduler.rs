@@ -85,7 +85,10 @@ impl Repair {
 
     /// Returns the partitions for which this node runs the repair rounds. A node runs the rounds of
     /// a partition if it is the first live replica.
-    pub(super) fn driven_partitions<'a>(&'a self, layout: &'a Layout) -> impl Iterator<Item = Partition> + 'a {
+    pub(super) fn driven_partitions<'a>(
+        &'a self,
+        layout: &'a Layout,
+    ) -> impl Iterator<Item = Partition> + 'a {
         let replication_factor = self.max_replication_factor();
         layout.all_partitions().filter(move |partition| {
             let replica_set = ReplicaSet::of(layout, *partition);
@@ -149,7 +152,8 @@ impl Repair {
         let shared = ReplicaSet::partitions_of(&layout, peer, replication_factor);
         let mut schedule = self.schedule.lock();
         for partition in shared {
-            if ReplicaSet::of(&layout, partition).is_owner(self.me(), replication_factor) { schedule.record_outage(partition);
+            if ReplicaSet::of(&layout, partition).is_owner(self.me(), replication_factor) {
+                schedule.record_outage(partition);
             }
         }
         drop(schedule);
@@ -288,13 +292,17 @@ impl Repair {
         let layout = self.coordinator.layout()?;
         let command = self.clamp_command_time(command);
         self.apply_command(command).await?;
-let reports = self.gather_reports(&layout, command).await?;
-Ok(self.assemble_inventory(&layout, reports))
-}
+        let reports = self.gather_reports(&layout, command).await?;
+        Ok(self.assemble_inventory(&layout, reports))
+    }
 
-/// Sends `command` to the other live members, and returns their reports and this node's.
-pub(super) async fn gather_reports(&self, layout: &Arc<Layout>, command: OperatorCommand) -> Result<BTreeMap<NodeId, NodeReport>, ReplicationError> {
-let scope = PartitionScope { layout: Arc::clone(layout), partition: Partition(0) };
+    /// Sends `command` to the other live members, and returns their reports and this node's.
+    pub(super) async fn gather_reports(
+        &self,
+        layout: &Arc<Layout>,
+        command: OperatorCommand,
+    ) -> Result<BTreeMap<NodeId, NodeReport>, ReplicationError> {
+        let scope = PartitionScope { layout: Arc::clone(layout), partition: Partition(0) };
         let others = layout.members().iter().map(|member| member.node);
         let others = others.filter(|node| *node != self.me() && self.is_up(*node));
         let requests = others.map(|peer| {
@@ -316,15 +324,19 @@ let scope = PartitionScope { layout: Arc::clone(layout), partition: Partition(0)
         let reports = futures_util::future::join_all(requests).await;
         let mut reports: BTreeMap<NodeId, NodeReport> = reports.into_iter().flatten().collect();
         reports.insert(self.me(), self.build_report().await?);
-Ok(reports)
-}
+        Ok(reports)
+    }
 
-pub(super) fn assemble_inventory(&self, layout: &Layout, reports: BTreeMap<NodeId, NodeReport>) -> Inventory {
-let factor = self.max_replication_factor();
-let expected = layout.all_partitions().map(|partition| {
-(partition, ReplicaSet::of(layout, partition).owners(factor).iter().copied().collect())
-});
-Inventory::assemble(expected, reports)
+    pub(super) fn assemble_inventory(
+        &self,
+        layout: &Layout,
+        reports: BTreeMap<NodeId, NodeReport>,
+    ) -> Inventory {
+        let factor = self.max_replication_factor();
+        let expected = layout.all_partitions().map(|partition| {
+            (partition, ReplicaSet::of(layout, partition).owners(factor).iter().copied().collect())
+        });
+        Inventory::assemble(expected, reports)
     }
 
     /// Returns whether the replicas of every partition were verified to hold the same rows after
@@ -379,8 +391,8 @@ impl Repair {
                 self.expedite_shared_with(node);
             }
         }
-let down = observed.up.iter().filter(|(node, up)| !**up && layout.member(**node).is_some());
-self.schedule.lock().down = down.map(|(node, _)| *node).collect();
+        let down = observed.up.iter().filter(|(node, up)| !**up && layout.member(**node).is_some());
+        self.schedule.lock().down = down.map(|(node, _)| *node).collect();
     }
 
     /// Schedules the partitions whose reassignment has just ended, or whose last verification is
