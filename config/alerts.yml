@@ -140,6 +140,11 @@ groups:
           severity: critical
         annotations:
           summary: "More than 1% of key-value requests fail with a 5xx status. Run 'quorate status'."
+      - alert: QuorateConfigurationInvalid
+        expr: quorate_config_reload_failed == 1
+        for: 10m
+        annotations:
+          summary: "The node rejected its configuration and would not restart with it. Run 'quorate config reload' to see the cause."
       - alert: QuorateOverloaded
         # These requests receive a 503 response before the per-API request counters see them.
         expr: rate(quorate_http_requests_refused_total[5m]) > 0.1

@@ -48,6 +48,11 @@ stop:
   # The time for which the node then continues to serve as an unready node (node.drain_time).
   drainSeconds: 10
 
+admin:
+  # The name of a Secret with tls.crt and tls.key. If it is set, the admin port (9001) accepts only HTTPS. The nodes use
+  # this certificate for all their HTTPS listeners, and load a renewed one within an hour.
+  tlsSecret: ""
+
 service:
   type: ClusterIP
   annotations: {}

@@ -32,7 +32,7 @@ pub(super) struct BlobContext {
     pub(super) hook: Arc<ExtentWriteHook>,
     pub(super) latency: Arc<LatencyMonitor>,
     /// The operator's limit on fetched bytes per second, if any.
-    fetch_rate: Option<ByteCount>,
+    pub(super) fetch_rate: Mutex<Option<ByteCount>>,
     pub(super) fetch_pacer: FetchPacer,
     pub(super) decoders: Semaphore,
     /// Queued extents whose last fetch failed, with the reason.
@@ -72,7 +72,7 @@ impl BlobContext {
     ) -> Self {
         Self {
             latency: LatencyMonitor::new(Arc::clone(&coordinator.context().clock)),
-            fetch_rate,
+            fetch_rate: Mutex::new(fetch_rate),
             fetch_pacer: FetchPacer::default(),
             decoders: Semaphore::new(DECODERS_MAX),
             coordinator,
@@ -155,7 +155,8 @@ impl BlobContext {
 
     /// Returns the throttle that currently applies to fetches.
     pub(super) fn fetch_throttle(&self) -> FetchThrottle {
-        FetchThrottle { limit: self.fetch_rate, has_clients: !self.coordinator.peers().are_idle() }
+        let limit = *self.fetch_rate.lock();
+        FetchThrottle { limit, has_clients: !self.coordinator.peers().are_idle() }
     }
 
     /// Builds the record for sealing a full replica of a new extent.

@@ -108,6 +108,12 @@ impl Blobs {
         Self { coordinator, inner: Arc::new(components) }
     }
 
+    /// Replaces the limit on fetched bytes per second. Pauses that have begun are not shortened.
+    #[doc(hidden)]
+    pub fn set_fetch_rate(&self, rate: Option<ByteCount>) {
+        *self.inner.context.fetch_rate.lock() = rate;
+    }
+
     /// Returns the coordinator for replicated rows.
     #[must_use]
     pub const fn coordinator(&self) -> &Coordinator {

@@ -13,7 +13,7 @@ use quorate_admin::admin_api::{self, AdminError, Input, InputKind, Operation};
 use quorate_base::env::OsClock;
 use quorate_network::client::{
     Authorization, Client, ClientRequest, Endpoint, HttpResponse, TransportError, Trust,
-    encode_component,
+    TrustError, encode_component,
 };
 use quorate_node::config::Secret;
 
@@ -28,26 +28,38 @@ pub(super) struct AdminClient {
 impl AdminClient {
     /// Creates a client for the admin API at `url`. The scheme may be omitted.
     pub(super) fn new(url: &str, token: Option<Secret>) -> anyhow::Result<Self> {
+        Self::with_trust(url, token, &Trust::System)
+    }
+
+    /// Creates a client that verifies the certificate of an HTTPS URL according to `trust`.
+    pub(super) fn with_trust(
+        url: &str,
+        token: Option<Secret>,
+        trust: &Trust,
+    ) -> anyhow::Result<Self> {
         let url = match url.contains("://") {
             true => url.to_owned(),
-            false => format!("http://{url}"),
+            false if matches!(trust, Trust::System) => format!("http://{url}"),
+            // A user who passes a TLS option does not expect the token to be sent in plain text.
+            false => format!("https://{url}"),
         };
         let uri: Uri = url.parse().with_context(|| format!("'{url}' is not a valid URL"))?;
-        let Some(endpoint) = Endpoint::of(&uri).filter(|endpoint| !endpoint.is_encrypted()) else {
-            bail!(
-                "'{url}' is not a valid admin URL; use a plain HTTP URL such as \
-                 http://127.0.0.1:9001"
-            );
+        let Some(endpoint) = Endpoint::of(&uri) else {
+            bail!("'{url}' is not a valid admin URL; use a URL such as http://127.0.0.1:9001");
         };
+        let trust = if endpoint.is_encrypted() { trust } else { &Trust::Nobody };
         let authorization = match token {
             Some(token) => Authorization::Token(token.reveal().to_owned()),
             None => Authorization::Nobody,
         };
-        let clock = Arc::new(OsClock::new());
-        Ok(Self {
-            endpoint,
-            client: Client::new(authorization, &Trust::Nobody, clock, REQUEST_TIMEOUT)?,
-        })
+        let client =
+            match Client::new(authorization, trust, Arc::new(OsClock::new()), REQUEST_TIMEOUT) {
+                Err(TrustError::System(cause)) => bail!(
+                    "cannot load the system's root certificates: {cause}; use --admin-ca-file"
+                ),
+                client => client?,
+            };
+        Ok(Self { endpoint, client })
     }
 
     /// Returns this client with a different response timeout.
@@ -74,11 +86,17 @@ impl AdminClient {
         self.parse_response(self.request_body(endpoint.operation, &path, input).await?)
     }
 
-    /// Runs the health check at `path`. If the check fails, the error gives the reason.
-    pub(super) async fn probe(&self, path: &str) -> anyhow::Result<()> {
+    /// Calls an endpoint without an input, and returns its response with all fields of any release.
+    pub(super) async fn json(&self, operation: &Operation, path: &[&str]) -> anyhow::Result<Value> {
+        self.parse_response(self.request_body(operation, path, Vec::new()).await?)
+    }
+
+    /// Returns the text of the monitoring endpoint at `path`. If a health check fails, the error
+    /// gives the reason.
+    pub(super) async fn probe(&self, path: &str) -> anyhow::Result<String> {
         let response = self.send(Method::GET, path, Bytes::new()).await?;
         match String::from_utf8_lossy(&response.body).trim() {
-            _ if response.status.is_success() => Ok(()),
+            text if response.status.is_success() => Ok(text.to_owned()),
             // A response body that is empty or contains markup may come from a server that is not
             // Quorate.
             message if message.is_empty() || message.starts_with('<') => {
@@ -133,8 +151,16 @@ impl AdminClient {
             body: body.into(),
         };
         self.client.ask(&self.endpoint, request).await.map_err(|error| {
-            let next = "start a node with 'quorate server', or select a running node with \
-                        --admin-url or QUORATE_ADMIN_URL";
+            let next = match self.endpoint.is_encrypted() {
+                true => {
+                    "check that the URL has the port of admin.tls_listen and a host name from the \
+                     certificate, and pass a private CA with --admin-ca-file"
+                }
+                false => {
+                    "start a node with 'quorate server', or select a running node with \
+                     --admin-url or QUORATE_ADMIN_URL"
+                }
+            };
             transport_error(&error, (&self.endpoint, &method), ("the admin API", next))
         })
     }
@@ -237,7 +263,7 @@ mod tests {
 
         assert_eq!(base("localhost:9001").unwrap(), "http://localhost:9001");
         assert_eq!(base("http://n2:9001/").unwrap(), "http://n2:9001");
-        assert!(base("https://n2:9001").unwrap_err().to_string().contains("not a valid admin URL"));
+        assert!(base("ftp://n2:9001").unwrap_err().to_string().contains("not a valid admin URL"));
     }
 
     #[tokio::test]

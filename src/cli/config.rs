@@ -1,4 +1,4 @@
-//! The `quorate config` command, which validates a configuration file without starting a node.
+//! The `quorate config` commands, and the validation of a file without starting a node.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -11,6 +11,7 @@ use quorate_node::preflight;
 
 use super::config_source::{ConfigSource, ResolvedConfig};
 use super::report::Report;
+use super::{GlobalArgs, settings};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ConfigCommand {
@@ -19,6 +20,13 @@ pub(super) enum ConfigCommand {
         /// Path of the configuration file
         file: PathBuf,
     },
+    /// Show the effective settings of all nodes and the differences between them, without secrets
+    Show(settings::ShowArgs),
+    /// Make every node reread its configuration file and TLS certificate
+    ///
+    /// If a file is invalid, no node changes anything. The exit code is 3 if a changed key needs a
+    /// restart, or if a node did not respond.
+    Reload,
 }
 
 /// Returns the `QUORATE_*` and `MINIO_*` environment variables. Other variables are ignored, so
@@ -44,8 +52,15 @@ pub(super) fn relevant_variables(
 }
 
 /// Runs `quorate config`.
-pub(super) async fn run(command: ConfigCommand) -> anyhow::Result<Report> {
-    let ConfigCommand::Check { file } = command;
+pub(super) async fn run(global: &GlobalArgs, command: ConfigCommand) -> anyhow::Result<Report> {
+    match command {
+        ConfigCommand::Check { file } => Box::pin(check(file)).await,
+        ConfigCommand::Show(args) => settings::show(&global.admin()?, args, global.output).await,
+        ConfigCommand::Reload => settings::reload(&global.admin()?, global.output).await,
+    }
+}
+
+async fn check(file: PathBuf) -> anyhow::Result<Report> {
     let ResolvedConfig { config, extensions, .. } =
         ConfigSource::from_file(file.clone()).resolve_for_start()?;
     let mut with_all_disks = config.clone();

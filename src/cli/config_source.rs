@@ -181,6 +181,13 @@ impl ConfigSource {
         Ok(resolved)
     }
 
+    /// Resolves and validates the configuration again for a running node.
+    pub(super) fn reload(&self) -> anyhow::Result<ExtendedConfig> {
+        let ResolvedConfig { config, extensions, .. } = self.resolve_for_start()?;
+        extensions.node.add_fast_disks(&mut config.node.clone())?;
+        Ok(ExtendedConfig { config, extensions })
+    }
+
     /// Resolves the full configuration, including the values that the node has saved or generates
     /// itself.
     ///
@@ -193,7 +200,7 @@ impl ConfigSource {
         let hostname = uname().nodename().to_string_lossy().into_owned();
         let CompletedConfig { config, drawn: generated, root } =
             config.complete(&hostname, &OsEntropy::new())?;
-        config.check()?;
+        config.check_with(&extensions)?;
         let fileless = self.fileless();
         if initial_resources.root.is_none()
             && (fileless.is_some() || !initial_resources.buckets.is_empty())

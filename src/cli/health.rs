@@ -7,6 +7,8 @@ use anyhow::anyhow;
 use clap::Args;
 use http::Uri;
 
+use quorate_network::client::Trust;
+
 use super::client::AdminClient;
 use super::config_source::{ConfigSource, local_url};
 use super::report::Report;
@@ -26,13 +28,17 @@ pub(super) struct HealthArgs {
 }
 
 /// Checks whether the node is ready.
-pub(super) async fn run(args: HealthArgs, admin: Option<String>) -> anyhow::Result<Report> {
+pub(super) async fn run(
+    args: HealthArgs,
+    admin: Option<String>,
+    trust: &Trust,
+) -> anyhow::Result<Report> {
     let url = match args.url.or(admin) {
         Some(url) => url,
         None => local_url(args.source.read(std::env::vars_os())?.admin.listen),
     };
     let (base, path) = split_url(&url);
-    let client = AdminClient::new(&base, None)?.with_timeout(PROBE_TIMEOUT);
+    let client = AdminClient::with_trust(&base, None, trust)?.with_timeout(PROBE_TIMEOUT);
     // Orchestrators display only one line.
     client.probe(&path).await.map_err(|error| {
         let error = error.to_string();

@@ -12,6 +12,7 @@
 mod bench;
 mod bucket;
 mod bucket_import;
+mod bug_report;
 mod cancel;
 mod check;
 mod client;
@@ -50,6 +51,7 @@ mod restore;
 mod ring;
 mod secret;
 mod server;
+mod settings;
 mod signing;
 mod site;
 mod status;
@@ -65,6 +67,7 @@ mod workers;
 mod tests;
 
 use std::io::Write;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context;
@@ -72,6 +75,7 @@ use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
 
 use quorate_admin::admin_api::AdminError;
 use quorate_base::types::with_causes;
+use quorate_network::client::Trust;
 use quorate_node::config::Secret;
 
 use client::AdminClient;
@@ -112,18 +116,34 @@ struct GlobalArgs {
         allow_hyphen_values = true
     )]
     token: Option<String>,
+    /// Trust only the certificates in this PEM file for an HTTPS admin URL [default: the system's
+    /// trust store]
+    #[arg(long, global = true, env = "QUORATE_ADMIN_CA_FILE", value_parser = value_parsers::path, value_name = "PEM")]
+    admin_ca_file: Option<PathBuf>,
+    /// Accept any certificate for an HTTPS admin URL without verifying it
+    #[arg(long, global = true)]
+    admin_insecure: bool,
     /// Output format
     #[arg(short = 'o', long = "output", global = true, value_enum, default_value = "table")]
     output: OutputFormat,
 }
 
 impl GlobalArgs {
+    /// Returns the policy for verifying the certificate of the admin API.
+    fn trust(&self) -> Trust {
+        match &self.admin_ca_file {
+            _ if self.admin_insecure => Trust::Anyone,
+            Some(file) if !file.as_os_str().is_empty() => Trust::File(file.clone()),
+            _ => Trust::System,
+        }
+    }
+
     /// Returns a client for the node at `--admin-url`, or for the local node if that flag is
     /// absent. The local node's token is never sent to a URL that the user supplied.
     fn admin(&self) -> anyhow::Result<AdminClient> {
         let token = self.token.clone().map(Secret::new);
         if let Some(url) = &self.admin_url {
-            return AdminClient::new(url, token);
+            return AdminClient::with_trust(url, token, &self.trust());
         }
         let config = ConfigSource::local_config();
         AdminClient::new(&local_url(config.admin.listen), token.or(config.admin.token))
@@ -213,7 +233,11 @@ enum Command {
     /// Read, write, delete or list keys through the key-value API
     #[command(subcommand)]
     Kv(kv::KvCommand),
-    /// Validate configuration files
+    /// Write an archive for a bug report, with the status, settings and metrics of all nodes
+    ///
+    /// The archive contains no secrets. The exit code is 3 if a part of it is missing.
+    Report(bug_report::ReportArgs),
+    /// Validate a configuration file, or show or reload the settings of all nodes
     #[command(subcommand)]
     Config(config::ConfigCommand),
     /// Benchmark the throughput and latency of any S3 endpoint or of the key-value API
@@ -278,7 +302,7 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Server(_) => {
             anyhow::bail!("cannot run the server on the single-threaded client runtime")
         }
-        Command::Health(args) => health::run(args, global.admin_url.clone()).await,
+        Command::Health(args) => health::run(args, global.admin_url.clone(), &global.trust()).await,
         Command::Env(source) => source.resolve()?.shell_exports().map(Report::text),
         Command::Cluster(command) => {
             let admin = admin()?.with_timeout(cluster::request_timeout(&command));
@@ -307,7 +331,8 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
         Command::Secret(command) => secret::run(&admin()?, command, output).await,
         Command::Repair(command) => repair::run(&admin()?, command, output).await,
         Command::Kv(command) => Box::pin(kv::run(command, output)).await,
-        Command::Config(command) => config::run(command).await,
+        Command::Config(command) => config::run(&global, command).await,
+        Command::Report(args) => Box::pin(bug_report::run(&admin()?, args, output)).await,
         Command::Bench(args) => Box::pin(bench::run(args, output)).await,
         Command::Check(command) => Box::pin(check::run(command, output)).await,
         Command::Completions(args) => Ok(manual::completions(&args)),

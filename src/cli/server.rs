@@ -8,14 +8,16 @@ use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, reload};
 
 use quorate_base::env::{BulkThreads, Tasks, log};
 use quorate_node::config::{
-    Config, FilelessMode, GeneratedSettings, Log, LogFormat, MinioVariables, RootCredential,
-    ignored_minio_variables,
+    Config, ExtendedConfig, FilelessMode, GeneratedSettings, Log, LogFormat, MinioVariables,
+    RootCredential, ignored_minio_variables,
 };
-use quorate_node::{EmptyDirectory, ServeExtras, ServeOptions};
+use quorate_node::{EmptyDirectory, Reloader, ServeExtras, ServeOptions};
 
 use super::config::relevant_variables;
 use super::config_source::{
@@ -76,9 +78,12 @@ pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
 }
 
 async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report> {
+    let source = args.source()?;
     let ResolvedConfig { config, extensions, generated, initial_resources, fileless } =
-        args.source()?.resolve_for_start()?;
-    start_logging(&config.log)?;
+        source.resolve_for_start()?;
+    let initial = ExtendedConfig { config: config.clone(), extensions: extensions.clone() };
+    let reloader = Reloader::new(initial, move || source.reload());
+    start_logging(&config.log, &reloader)?;
     let ignored =
         ignored_minio_variables(relevant_variables(std::env::vars_os())?.map(|(name, _)| name));
     if !ignored.is_empty() {
@@ -105,7 +110,12 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
             && (is_dev || (fileless.is_some() && std::io::stdout().is_terminal())),
     };
     let webhooks = MinioVariables::new(relevant_variables(std::env::vars_os())?).webhooks()?;
-    let extras = ServeExtras { upgrade_hold: args.upgrade_hold, extensions, webhooks };
+    let extras = ServeExtras {
+        upgrade_hold: args.upgrade_hold,
+        extensions,
+        webhooks,
+        reloader: Some(reloader),
+    };
     let (ready, is_ready) = oneshot::channel();
     let options = ServeOptions {
         config,
@@ -126,15 +136,19 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
     Ok(Report::text(""))
 }
 
-fn start_logging(log: &Log) -> anyhow::Result<()> {
+/// Builds the filter of a validated configuration.
+fn log_filter(log: &Log) -> EnvFilter {
     // These clients log each retry while a broker is down. The target's last error has the cause.
     let brokers = ["async_nats", "lapin", "rskafka"].into_iter();
     let muted =
         brokers.filter(|name| !log.filter.contains(name)).map(|name| format!("{name}=off,"));
-    let filter = EnvFilter::try_new(muted.collect::<String>() + &log.filter)
-        .with_context(|| format!("log.filter: '{}' is not a valid filter", log.filter))?;
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
+    EnvFilter::new(muted.collect::<String>() + &log.filter)
+}
+
+fn start_logging(log: &Log, reloader: &Reloader) -> anyhow::Result<()> {
+    let (filter, handle) = reload::Layer::new(log_filter(log));
+    let filtered = tracing_subscriber::registry().with(filter);
+    let output = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
         // By default, the subscriber reports a failed log write on stderr, for example when the
         // disk is full or a pipe has no reader. The log itself goes to stderr, so writing the
@@ -142,10 +156,13 @@ fn start_logging(log: &Log) -> anyhow::Result<()> {
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal());
     match log.format {
-        LogFormat::Text => builder.try_init(),
-        LogFormat::Json => builder.json().try_init(),
+        LogFormat::Text => filtered.with(output).try_init(),
+        LogFormat::Json => filtered.with(output.json()).try_init(),
     }
-    .map_err(|error| anyhow!("cannot initialize logging: {error}"))
+    .map_err(|error| anyhow!("cannot initialize logging: {error}"))?;
+    // Replacing the filter fails only if the subscriber is gone, and the global one never is.
+    reloader.subscribe(move |loaded| drop(handle.reload(log_filter(&loaded.config.log))));
+    Ok(())
 }
 
 /// Message that the node prints once it is ready.

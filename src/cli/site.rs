@@ -9,6 +9,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use quorate_admin::admin_api::{
     PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation, endpoints,
 };
+use quorate_network::client::Trust;
 use quorate_node::config::Secret;
 use quorate_sync::sites::{AddSite, SiteAddress, SiteReport, SitesReport};
 
@@ -103,7 +104,8 @@ pub(super) struct AddArgs {
     /// Output of 'quorate site invite' at the new site, instead of its admin URL and token
     #[arg(long, value_parser = value_parsers::text)]
     invitation: Option<String>,
-    /// PEM file with the CA of the new site's HTTPS endpoints [default: the system's trust store]
+    /// PEM file with the CA of the new site's HTTPS endpoints and admin API [default: the system's
+    /// trust store]
     #[arg(long, value_name = "PEM")]
     ca_file: Option<PathBuf>,
     /// Name of this cluster, if it is not a site yet
@@ -186,13 +188,17 @@ async fn add(admin: &AdminClient, args: AddArgs) -> anyhow::Result<SitesReport> 
              cluster's endpoints with --local-url"
         );
     }
+    let trust = args.ca_file.clone().map_or(Trust::System, Trust::File);
     let site = SiteAddress { name: args.name, endpoints: args.urls, ca: read_ca(args.ca_file)? };
     let ca = read_ca(args.local_ca_file)?;
     let local = Some(SiteAddress { name: args.local_name, endpoints: args.local_url, ca });
     let invitation = match (args.invitation, args.site_admin_url, args.site_token) {
         (Some(invitation), ..) => invitation,
         (None, Some(url), Some(token)) => {
-            let invited = invite(&AdminClient::new(&url, Some(Secret::new(token)))?).await;
+            // `--ca-file` is also the CA of the S3 endpoints, so it does not imply HTTPS here.
+            let trust = if url.contains("://") { &trust } else { &Trust::System };
+            let invited =
+                invite(&AdminClient::with_trust(&url, Some(Secret::new(token)), trust)?).await;
             // The server's remedy would name the flags for this cluster's token.
             let context =
                 |error| anyhow::anyhow!("cannot prepare the new site at {url}: {error:#}");

@@ -4,7 +4,6 @@
 //! supervisor neither kills the node nor sends it traffic. Other requests wait for the node, so a
 //! script may call the admin API as soon as the liveness check succeeds.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,37 +15,50 @@ use tokio::sync::watch;
 use quorate_access::audit::{self, Recorder};
 use quorate_admin::console::Api;
 use quorate_base::env::{Clock, timeout_at};
-use quorate_network::http::{Environment, HealthCheck, Limits, Listener, Server};
+use quorate_network::http::{Environment, HealthCheck, Listener, Server, Tls};
+
+use super::certificates;
+use super::config::ExtendedConfig;
+use super::listeners::http_limits;
 
 /// Maximum time for which a request waits for the node to start.
 const STARTUP_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The admin port of a node that is starting.
 pub(super) struct AdminPort {
-    server: Server,
+    /// The HTTP listener, and the HTTPS listener if there is one.
+    servers: Vec<Server>,
+    /// The certificate of the HTTPS listener, which the other listeners must share.
+    pub(super) certificate: Option<Tls>,
     handler: watch::Sender<Option<Api>>,
 }
 
 impl AdminPort {
     pub(super) async fn open(
-        address: SocketAddr,
-        limits: Limits,
+        ExtendedConfig { config, extensions }: &ExtendedConfig,
         environment: Environment,
     ) -> anyhow::Result<Self> {
         let (handler, receiver) = watch::channel(None);
         let clock = Arc::clone(&environment.clock);
         let service = move |request| respond(request, receiver.clone(), Arc::clone(&clock));
-        let listener = Listener::bind("admin", address, limits, None).await?;
-        Ok(Self { server: listener.serve(environment, service), handler })
+        let (limits, mut certificate) = (http_limits(config), None);
+        let mut listeners = vec![Listener::bind("admin", config.admin.listen, limits, None).await?];
+        if let Some(address) = extensions.admin.tls_listen {
+            certificate = Some(certificates::read(config)?);
+            listeners
+                .push(Listener::bind("admin.tls", address, limits, certificate.clone()).await?);
+        }
+        let serve = |listener: Listener| listener.serve(environment.clone(), service.clone());
+        Ok(Self { servers: listeners.into_iter().map(serve).collect(), certificate, handler })
     }
 
     /// Passes all waiting and future requests to `api`, and records them in the audit log.
-    pub(super) fn serve(self, api: Api, recorder: Recorder) -> Server {
+    pub(super) fn serve(self, api: Api, recorder: Recorder) -> Vec<Server> {
         let service = move |request: Request<Body>| api.call(request);
         let recorded =
             move |request: Request<Body>| recorder.serve(audit::Api::Admin, request, &service);
         self.handler.send_replace(Some(Api::new(recorded)));
-        self.server
+        self.servers
     }
 }
 

@@ -4,18 +4,15 @@
 //! - *A file is missing or partly written, or the key does not match the certificate.* The node
 //!   keeps serving the current certificate and logs the cause. The next reload tries again.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::signal::unix::Signal;
-
-use quorate_base::env::{Clock, Tasks, blocking, log};
+use quorate_base::env::log;
 use quorate_network::http::{Tls, TlsError};
 
 use super::config::Config;
 
 /// Interval between automatic reloads of the certificate files.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(3_600);
+pub(super) const RELOAD_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Loads or generates the configured certificate. Returns `None` if no listener uses HTTPS.
 ///
@@ -25,7 +22,8 @@ pub(super) fn open(config: &Config) -> Result<Option<Tls>, TlsError> {
     config.serves_https().then(|| read(config)).transpose()
 }
 
-fn read(config: &Config) -> Result<Tls, TlsError> {
+/// Loads the configured certificate, or else loads or generates a self-signed one.
+pub(super) fn read(config: &Config) -> Result<Tls, TlsError> {
     match (&config.s3.tls_cert, &config.s3.tls_key) {
         (Some(certificate), Some(key)) => Tls::from_files(certificate, key),
         _ => {
@@ -40,33 +38,17 @@ fn reload(config: &Config, current: &Tls) -> Result<bool, TlsError> {
     Ok(current.replace_with(&read(config)?))
 }
 
-/// Reloads the certificate on every SIGHUP and once per [`RELOAD_INTERVAL`], until the node stops.
-pub(super) async fn watch_for_renewal(
-    config: Config,
-    current: Option<Tls>,
-    mut hangups: Signal,
-    (clock, tasks): (Arc<dyn Clock>, Arc<dyn Tasks>),
-) {
-    let config = Arc::new(config);
-    loop {
-        let is_requested = tokio::select! {
-            _ = hangups.recv() => true,
-            () = clock.sleep(RELOAD_INTERVAL) => false,
-        };
-        let Some(current) = current.clone() else { continue };
-        let config = Arc::clone(&config);
-        match blocking(&tasks, move || reload(&config, &current)).await {
-            Some(Ok(true)) => log::info!("loaded a new TLS certificate for new connections"),
-            Some(Ok(false)) if is_requested => {
-                log::info!("reloaded the TLS certificate; it has not changed")
-            }
-            Some(Ok(false)) => {}
-            Some(Err(error)) => {
-                log::error!(%error, "failed to reload the TLS certificate; kept the previous certificate");
-            }
-            None => return,
+/// Works like [`reload`], but logs the result instead of returning an error.
+pub(super) fn renew(config: &Config, current: &Tls) -> bool {
+    let result = reload(config, current);
+    match &result {
+        Ok(true) => log::info!("loaded a new TLS certificate for new connections"),
+        Ok(false) => {}
+        Err(error) => {
+            log::error!(%error, "failed to reload the TLS certificate; kept the previous certificate");
         }
     }
+    result.unwrap_or(false)
 }
 
 #[cfg(test)]

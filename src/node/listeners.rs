@@ -11,6 +11,8 @@ use http::{Request, Response};
 use quorate_access::audit::{Api, Recorder};
 use quorate_network::http::{Environment, Limits, Listener, Server, Tls};
 
+use super::config::Config;
+
 /// The listeners that are open, and the settings for the next one.
 pub(super) struct HttpListeners {
     pub(super) environment: Environment,
@@ -54,5 +56,14 @@ fn api_of(listener: &str) -> Api {
         "console" => Api::Console,
         "website" => Api::Website,
         _ => Api::S3,
+    }
+}
+
+/// Returns the configured limits of each listener.
+pub(super) fn http_limits(config: &Config) -> Limits {
+    Limits {
+        connections_max: usize::try_from(config.limits.connections).unwrap_or(usize::MAX),
+        requests_max: usize::try_from(config.limits.requests).unwrap_or(usize::MAX),
+        ..Limits::default()
     }
 }

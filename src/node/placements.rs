@@ -10,6 +10,8 @@ use quorate_api::kv::KvFrontend;
 use quorate_api::s3::S3Frontend;
 use quorate_sync::sites::{ClientApi, Placements, SiteRequest};
 
+use super::listeners::http_limits;
+use super::reloader::Reloader;
 use super::start::Node;
 
 impl Node {
@@ -47,6 +49,18 @@ impl SiteFrontends {
     pub(super) fn new(node: &Arc<Node>, s3: S3Frontend, kv: KvFrontend) -> Arc<Self> {
         let placements = Arc::clone(node.placements());
         Arc::new(Self { s3: s3.with_placements(Arc::clone(&placements)), placements, kv })
+    }
+
+    /// Adapts the frontends to the request limit after each reload.
+    pub(super) fn follow_limits(self: &Arc<Self>, reloader: &Reloader) {
+        // A strong reference would be a cycle, because the health checks refer to the reloader.
+        let frontends = Arc::downgrade(self);
+        reloader.subscribe(move |loaded| {
+            let Some(frontends) = frontends.upgrade() else { return };
+            let limits = http_limits(&loaded.config);
+            frontends.s3.set_requests_max(limits.requests_max);
+            frontends.kv.set_limits(&limits);
+        });
     }
 
     /// Handles a request that [`Placements::recognizes`].

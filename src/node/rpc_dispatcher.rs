@@ -20,6 +20,8 @@ use quorate_registry::REGISTRY_SERVICE;
 use quorate_sync::events::{WATCH_SERVICE, WatchHub};
 use quorate_topology::{TOPOLOGY_SERVICE, Topology};
 
+use super::admin::peer_queries::{QUERY_SERVICE, QueryServer};
+
 /// The handler for all peer RPCs, which dispatches them by service id.
 pub(super) struct RpcDispatcher {
     pub(super) membership: Arc<Membership>,
@@ -30,6 +32,7 @@ pub(super) struct RpcDispatcher {
     pub(super) topology: Topology,
     pub(super) object_monitor: Arc<ObjectMonitor>,
     pub(super) watch_hub: WatchHub,
+    pub(super) peer_queries: QueryServer,
     /// Server for calls that use a bulk stream because the request or its response does not fit
     /// into one frame.
     pub(super) large_calls: LargeCallServer,
@@ -53,6 +56,7 @@ impl Handler for RpcDispatcher {
             REPAIR_SERVICE => self.repair.serve(context.peer, request).await.map(inline_response),
             TOPOLOGY_SERVICE => self.topology.serve(request).await,
             OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await.map(inline_response),
+            QUERY_SERVICE => self.peer_queries.serve(request).await.map(inline_response),
             WATCH_SERVICE => self.watch_hub.serve(context.peer, &request),
             ServiceId(number) => Err(HandlerError::Refused(format!("unknown service {number}"))),
         }
@@ -71,6 +75,7 @@ impl Handler for RpcDispatcher {
             | REPLICA_SERVICE
             | REGISTRY_SERVICE
             | REPAIR_SERVICE
+            | QUERY_SERVICE
             | OBJECT_HEALTH_SERVICE => {
                 let clock = &*self.coordinator.context().clock;
                 let received = self.large_calls.take_in(clock, context, &header, stream).await;
@@ -80,6 +85,7 @@ impl Handler for RpcDispatcher {
                     REGISTRY_SERVICE => self.catalog.serve(request).await?,
                     REPAIR_SERVICE => self.repair.serve(context.peer, request).await?,
                     OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await?,
+                    QUERY_SERVICE => self.peer_queries.serve(request).await?,
                     _ => self.coordinator.serve_replica(request).await?,
                 };
                 caller.answer(response).await

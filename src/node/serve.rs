@@ -24,7 +24,7 @@ use quorate_blob::BlobRepairSettings;
 use quorate_catalog::{CatalogLimits, GcSettings};
 use quorate_cluster::membership::{ChitchatGossip, Gossip, GossipConfig};
 use quorate_cluster::tables::{HintLimits, RepairSettings, Timeouts};
-use quorate_network::http::{Environment, Limits, Proxies, Server, Tls, router};
+use quorate_network::http::{Environment, Proxies, Server, Tls, router};
 use quorate_network::net::{QuicConfig, QuicLimits, QuicTransport, Transport};
 use quorate_registry::Target;
 use quorate_store::{
@@ -38,18 +38,21 @@ use super::admin::traffic::TrafficHistory;
 use super::admin_port::AdminPort;
 use super::audit::RequestLogs;
 use super::certificates;
-use super::config::{Config, Extensions, GeneratedSettings, InitialResources};
+use super::config::{
+    Config, ExtendedConfig, Extensions, GeneratedSettings, InitialResources, Secret,
+};
 use super::console::{self, ConsoleBackends, ConsoleHandlers};
 use super::discovery::Discovery;
 use super::drain::Drain;
 use super::layout_overrides::warn_about_overrides;
-use super::listeners::HttpListeners;
+use super::listeners::{HttpListeners, http_limits};
 use super::media::MediaSettings;
 use super::memory::default_block_cache;
 use super::peer_readiness::PeerReadiness;
 use super::preflight::check_ports_and_directory;
 use super::provisioning::ProvisioningTask;
 use super::rejoin::{EmptyDirectory, ProcessEnvironment, adopt_identity, find_former_member};
+use super::reloader::Reloader;
 use super::s3_port::S3Port;
 use super::secrets::Secrets;
 use super::services::start_background_work;
@@ -98,6 +101,8 @@ pub struct ServeExtras {
     pub extensions: Extensions,
     /// The targets to store before the node reports ready.
     pub webhooks: Vec<Target>,
+    /// The source of changed settings. Without it, a reload affects only the TLS certificate.
+    pub reloader: Option<Arc<Reloader>>,
     /// Whether to keep the formats of the previous release until the upgrade is finalized.
     pub upgrade_hold: bool,
 }
@@ -113,7 +118,11 @@ pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
 
 /// Runs a node like [`serve`], and also applies `extras`.
 pub async fn serve_with(mut options: ServeOptions, extras: ServeExtras) -> anyhow::Result<()> {
-    options.config.check()?;
+    options.config.check_with(&extras.extensions)?;
+    let reloader = extras.reloader.clone().unwrap_or_else(|| {
+        let (config, extensions) = (options.config.clone(), extras.extensions.clone());
+        Reloader::fixed(ExtendedConfig { config, extensions })
+    });
     extras.extensions.node.add_fast_disks(&mut options.config.node)?;
     // Install the handlers first, so that these signals no longer kill the process. Without a
     // handler, PID 1 of a container would ignore them.
@@ -127,7 +136,7 @@ pub async fn serve_with(mut options: ServeOptions, extras: ServeExtras) -> anyho
             log::info!("stopped during startup");
             return Ok(());
         }
-        running = Box::pin(RunningNode::start(options, extras, hangups)) => running?,
+        running = Box::pin(RunningNode::start(options, extras, reloader, hangups)) => running?,
     };
     let result = running.wait_for_stop(&mut stop).await;
     // A node with a fatal fault must not continue to serve.
@@ -152,6 +161,7 @@ impl RunningNode {
     async fn start(
         options: ServeOptions,
         extras: ServeExtras,
+        reloader: Arc<Reloader>,
         hangups: Signal,
     ) -> anyhow::Result<Self> {
         let ServeOptions {
@@ -171,7 +181,7 @@ impl RunningNode {
         STARTED.set(i64::try_from(environment.clock.wall().0 / 1_000).unwrap_or(i64::MAX));
         let secrets = Secrets::of(&config, initial_resources.root.as_ref())?;
 
-        let admin_port = open_admin_port(&config, &environment).await?;
+        let admin_port = open_admin_port(&reloader.initial, &environment).await?;
         let former = find_former_member(&config, &secrets, &environment, empty).await?;
         let node_environment = open_storage(&config, environment).await?;
         // This process now holds the lock on the data directory.
@@ -179,7 +189,7 @@ impl RunningNode {
         if let Some(member) = former {
             adopt_identity(&node_environment, &config.node.name, member).await?;
         }
-        let certificate = certificates::open(&config)?;
+        let certificate = admin_port.0.certificate.clone().or(certificates::open(&config)?);
         let mut stored_state =
             StoredState::lay(node_environment.clone()).await.context("cannot start the node")?;
         stored_state.previous_secret =
@@ -198,17 +208,15 @@ impl RunningNode {
         .context("cannot start the node")?;
         start_background_work(&config, &node)?;
         node.topology.set_rebuild_after(extras.extensions.repair.rebuild_after);
-        let admin_backend =
-            admin_backend(&config, &node, secrets, Discovery::start(&config, &node, &gossip))?;
+        let peers = Discovery::start(&config, &node, &gossip);
+        let admin_backend = admin_backend(&config, &node, secrets, reloader, peers)?;
         let drain = admin_backend.drain.clone();
         let logs = RequestLogs::start(&config, &node).await?;
-        let (tls, recorder) = (certificate.as_ref(), logs.recorder.clone());
+        let tls = certificate.map(|certificate| node.certificate.get_or_init(|| certificate));
+        let recorder = logs.recorder.clone();
         let servers =
             listen(&config, &extras.extensions, &admin_backend, tls, admin_port, recorder).await?;
-        if let Some(certificate) = certificate.clone() {
-            // This is the only place that sets the certificate, so the call cannot fail.
-            drop(node.certificate.set(certificate));
-        }
+        super::reloading::start(&admin_backend, &servers, hangups);
         let provisioning = ProvisioningTask {
             expect: config.cluster.expect,
             peers: config.cluster.peers.clone(),
@@ -220,9 +228,6 @@ impl RunningNode {
             .tasks
             .spawn("beginning", admin_backend.provision(provisioning).boxed())
             .detach();
-        let seams = (Arc::clone(&node_environment.clock), Arc::clone(&node_environment.tasks));
-        let renewal_task = certificates::watch_for_renewal(config, certificate, hangups, seams);
-        node_environment.tasks.spawn("certificate", renewal_task.boxed()).detach();
         let site = node.coordinator.context();
         log::info!(node = %site.node, boot = site.boot, "node started");
         Ok(Self { node, drain, servers, logs, transport, gossip })
@@ -445,6 +450,7 @@ fn admin_backend(
     config: &Config,
     node: &Arc<Node>,
     secrets: Secrets,
+    reloader: Arc<Reloader>,
     peers: Arc<PeerReadiness>,
 ) -> anyhow::Result<Arc<AdminBackend>> {
     let others =
@@ -457,6 +463,7 @@ fn admin_backend(
         is_provisioned: AtomicBool::new(false),
         started: node.environment().clock.monotonic(),
         traffic: TrafficHistory::start(node),
+        reloader,
         drain: Drain::new(),
         stop_cache: <_>::default(),
         secrets,
@@ -464,24 +471,16 @@ fn admin_backend(
     }))
 }
 
-fn http_limits(config: &Config) -> Limits {
-    Limits {
-        connections_max: usize::try_from(config.limits.connections).unwrap_or(usize::MAX),
-        requests_max: usize::try_from(config.limits.requests).unwrap_or(usize::MAX),
-        ..Limits::default()
-    }
-}
-
 /// Opens the admin port, and returns it with the connection budget that is left for other ports.
 async fn open_admin_port(
-    config: &Config,
+    settings: &ExtendedConfig,
     process: &ProcessEnvironment,
 ) -> anyhow::Result<(AdminPort, usize)> {
-    let connection_limit = connection_limit(config)?;
+    let connection_limit = connection_limit(&settings.config)?;
     let share = connection_limit / ADMIN_CONNECTIONS_DIVISOR;
     let (clock, tasks) = (Arc::clone(&process.clock), Arc::clone(&process.tasks));
     let environment = Environment { clock, tasks, connections: Arc::new(Semaphore::new(share)) };
-    let port = AdminPort::open(config.admin.listen, http_limits(config), environment).await?;
+    let port = AdminPort::open(settings, environment).await?;
     Ok((port, connection_limit - share))
 }
 
@@ -502,16 +501,16 @@ async fn listen(
     let environment = Environment { clock, tasks, connections: client_connections };
     let drain = admin_backend.drain.clone();
     let mut listeners = HttpListeners { drain, environment, limits, recorder, servers: Vec::new() };
-    let health = Arc::clone(admin_backend) as Arc<dyn Health>;
     let federation = super::federation::start(config, extensions, &admin_backend.node)?;
-    let backends = (&admin_backend.node, health, Arc::clone(&federation));
+    let backends = (admin_backend, Arc::clone(&federation));
     let (s3, kv) =
         open_client_ports(&mut listeners, config, extensions, backends, certificate).await?;
     let token = config.admin.token.as_ref().context("admin.token is missing")?;
+    let read_only_token = extensions.admin.read_only_token.as_ref().map(Secret::reveal);
     let admin = router(routes_with(
         Arc::clone(admin_backend),
         super::admin::routes::handlers(),
-        admin_backend.secrets.admin_token(token.reveal()),
+        admin_backend.secrets.admin_token(token.reveal()).with_read_only(read_only_token),
     ));
     let (admin, admin_token, recorder) =
         (Api::new(admin), token.reveal(), listeners.recorder.clone());
@@ -523,7 +522,7 @@ async fn listen(
             .open("console.tls", address, Some(tls.clone()), move |it| console_only.call(it))
             .await?;
     }
-    listeners.servers.push(admin_port.serve(with_admin, listeners.recorder));
+    listeners.servers.extend(admin_port.serve(with_admin, listeners.recorder));
     Ok(listeners.servers)
 }
 
@@ -533,13 +532,15 @@ async fn open_client_ports(
     listeners: &mut HttpListeners,
     config: &Config,
     extensions: &Extensions,
-    (node, health, federation): (&Arc<Node>, Arc<dyn Health>, Arc<Federation>),
+    (backend, federation): (&Arc<AdminBackend>, Arc<Federation>),
     certificate: Option<&Tls>,
 ) -> anyhow::Result<(Api, Api)> {
+    let (node, health) = (&backend.node, Arc::clone(backend) as Arc<dyn Health>);
     let proxies = Proxies::new(&config.s3.trusted_proxies);
     let port = S3Port::new(node, (config, extensions, &listeners.limits), health, federation);
     super::websites::listen(listeners, config, (&**node, port.s3.clone()), certificate).await?;
     let frontends = Arc::clone(&port.frontends);
+    frontends.follow_limits(&backend.reloader);
     let s3 = proxies.unveil(move |request| port.clone().handle(request));
     listeners.open("s3", config.s3.listen, None, s3.clone()).await?;
     if let (Some(address), Some(tls)) = (config.s3.tls_listen, certificate) {

@@ -37,6 +37,7 @@ use quorate_sync::bucket_replication::Replicator;
 use quorate_sync::events::WatchHub;
 use quorate_topology::{LayoutRow, Topology};
 
+use super::admin::peer_queries::QueryServer;
 use super::media::MediaSettings;
 use super::peers::GossipPeerView;
 use super::rpc_dispatcher::RpcDispatcher;
@@ -271,6 +272,8 @@ pub struct Node {
     pub(super) importer: OnceLock<Arc<Importer>>,
     /// The background workers.
     pub(super) workers: Workers,
+    /// The server of the administrative queries of peers.
+    pub(super) peer_queries: QueryServer,
     /// The feature revision that this node announces.
     pub(super) revision: LocalRevision,
 }
@@ -356,6 +359,7 @@ impl Node {
             workers: Workers::new(Arc::clone(&environment.clock), Arc::clone(&environment.tasks)),
             seams: environment,
             settings,
+            peer_queries: QueryServer::default(),
             certificate: OnceLock::new(),
             connector: OnceLock::new(),
             notifier: OnceLock::new(),
@@ -382,6 +386,7 @@ impl Node {
             topology: self.topology.clone(),
             object_monitor: Arc::clone(&self.object_monitor),
             watch_hub: self.watch_hub.clone(),
+            peer_queries: self.peer_queries.clone(),
             large_calls: LargeCallServer::default(),
         }
     }

@@ -76,6 +76,17 @@ def test_the_number_of_nodes_does_not_change_the_pod_template():
     assert pod_template(nodes=1) == pod_template(nodes=3) == pod_template(nodes=440)
 
 
+def test_a_tls_secret_moves_the_admin_port_and_its_probes_to_https() -> None:
+    pod = pod_template(admin={"tlsSecret": "certificate"})["spec"]
+    container = pod["containers"][0]
+    variables = {it["name"]: it.get("value") for it in container["env"]}
+
+    assert variables["QUORATE_ADMIN__TLS_LISTEN"] == ":9001" and variables["QUORATE_ADMIN__LISTEN"].startswith("127.")
+    assert variables["QUORATE_S3__TLS_CERT"] == container["volumeMounts"][-1]["mountPath"] + "/tls.crt"
+    assert pod["volumes"] == [{"name": container["volumeMounts"][-1]["name"], "secret": {"secretName": "certificate"}}]
+    assert {container[f"{kind}Probe"]["httpGet"]["scheme"] for kind in ("startup", "readiness", "liveness")} == {"HTTPS"}
+
+
 def test_extra_volumes_and_variables_reach_the_pod():
     volume = {"name": "vault", "secret": {"secretName": "vault"}}
     mount = {"name": "vault", "mountPath": "/vault", "readOnly": True}

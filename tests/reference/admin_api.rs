@@ -12,7 +12,7 @@ use quorate_reference::assert_up_to_date;
 use quorate_reference::openapi::{Direction, Document, Schemas, info, reference};
 use quorate_reference::source::{Source, callee, string_literal};
 
-use crate::admin_api::{AdminError, InputKind, Operation, endpoints};
+use crate::admin_api::{AdminError, InputKind, Operation, endpoints, read_only};
 
 /// The plain-text endpoints that need no token: path, operation ID, summary, and the meaning
 /// of 200.
@@ -86,6 +86,9 @@ fn operation_json(declared: &Operation, schemas: &mut Schemas) -> Value {
     if let Some((summary, description)) = text.split_once(". ") {
         operation["summary"] = json!(summary);
         operation["description"] = json!(description);
+    }
+    if read_only::ALLOWED.iter().any(|it| it.name == declared.name) {
+        operation["security"] = json!([{ "token": [] }, { "readOnlyToken": [] }]);
     }
     let mut parameters = path_parameters(declared.path);
     // Nothing depends on an access key, so its deletion accepts `force` but ignores it.
@@ -173,6 +176,7 @@ fn document() -> Document {
         "type": "http", "scheme": "bearer",
         "description": "The admin token: the node's `admin.token`, or the token derived from `cluster.secret` if that key is not set.",
     });
+    let read_only_token = json!({ "type": "http", "scheme": "bearer", "description": "The node's `admin.read_only_token`." });
     Document {
         openapi: "3.1.0",
         info: info(
@@ -186,7 +190,7 @@ fn document() -> Document {
         tags: json!(tags),
         paths,
         components: json!({
-            "securitySchemes": { "token": token },
+            "securitySchemes": { "token": token, "readOnlyToken": read_only_token },
             "responses": { "Refusal": error },
             "schemas": schemas.finish(),
         }),

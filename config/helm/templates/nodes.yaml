@@ -4,6 +4,18 @@
 {{- $_ := set $usual "QUORATE_ADMIN__LISTEN" ":9001" }}
 {{- $_ := set $usual "QUORATE_PEER__ADVERTISE" "[$(POD_IP)]:9002" }}
 {{- $_ := set $usual "QUORATE_NODE__DRAIN_TIME" (printf "%ds" (int .Values.stop.drainSeconds)) }}
+{{- $volumes := .Values.extraVolumes | default list }}
+{{- $mounts := .Values.extraVolumeMounts | default list }}
+{{- $scheme := "" }}
+{{- with (.Values.admin).tlsSecret }}
+{{- $_ := set $usual "QUORATE_ADMIN__LISTEN" "127.0.0.1:9008" }}
+{{- $_ := set $usual "QUORATE_ADMIN__TLS_LISTEN" ":9001" }}
+{{- $_ := set $usual "QUORATE_S3__TLS_CERT" "/admin-tls/tls.crt" }}
+{{- $_ := set $usual "QUORATE_S3__TLS_KEY" "/admin-tls/tls.key" }}
+{{- $volumes = append $volumes (dict "name" "admin-tls" "secret" (dict "secretName" .)) }}
+{{- $mounts = append $mounts (dict "name" "admin-tls" "mountPath" "/admin-tls" "readOnly" true) }}
+{{- $scheme = ", scheme: HTTPS" }}
+{{- end }}
 {{- /* The pod template must not depend on .Values.nodes, because a changed template restarts every pod. */}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -93,15 +105,15 @@ spec:
                   - --timeout={{ int .Values.stop.waitSeconds }}s
           {{- end }}
           readinessProbe:
-            httpGet: { path: /health/ready, port: admin }
+            httpGet: { path: /health/ready, port: admin{{ $scheme }} }
             periodSeconds: 5
           # A node is live before it reads any data, so no probe ends a long recovery.
           startupProbe:
-            httpGet: { path: /health/live, port: admin }
+            httpGet: { path: /health/live, port: admin{{ $scheme }} }
             periodSeconds: 5
             failureThreshold: 120
           livenessProbe:
-            httpGet: { path: /health/live, port: admin }
+            httpGet: { path: /health/live, port: admin{{ $scheme }} }
             timeoutSeconds: 10
             failureThreshold: 6
           {{- with .Values.resources }}
@@ -109,8 +121,8 @@ spec:
           {{- end }}
           volumeMounts:
             - { name: data, mountPath: /data }
-            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
-      {{- with .Values.extraVolumes }}
+            {{- with $mounts }}{{ toYaml . | nindent 12 }}{{ end }}
+      {{- with $volumes }}
       volumes: {{- toYaml . | nindent 8 }}
       {{- end }}
   volumeClaimTemplates:

@@ -50,7 +50,7 @@ pub enum Authentication {
 /// An authenticated caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Identity {
-    /// The kind of caller: `root`, `user`, `role`, `external`, `federated` or `operator`.
+    /// The kind of caller: `root`, `user`, `role`, `external`, `federated`, `operator` or `monitor`.
     #[serde(rename = "type")]
     pub kind: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]

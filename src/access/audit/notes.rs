@@ -77,6 +77,11 @@ pub fn operator() {
     note(|event| event.identify(Identity { kind: OPERATOR, ..Identity::default() }));
 }
 
+/// Records that the caller presented the read-only token of the admin API.
+pub fn monitor() {
+    note(|event| event.identify(Identity { kind: "monitor", ..Identity::default() }));
+}
+
 /// Records a caller whom an identity provider has authenticated.
 pub fn federated(name: &str) {
     let identity = Identity { kind: "federated", arn: Some(clipped(name)), ..Identity::default() };

@@ -8,9 +8,9 @@ use std::time::Duration;
 use axum::body::Body;
 use http::Response;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 use quorate_base::env::{Clock, Monotonic, log};
+use quorate_network::http::Slots;
 use quorate_registry::settings::{RateKind, RateLimits};
 use quorate_registry::{BucketRecord, OwnerId, Registry};
 
@@ -185,7 +185,7 @@ pub(super) struct Shared {
     pub(super) source: Box<dyn LimitSource>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) state: Mutex<State>,
-    delayed_rejections: Arc<Semaphore>,
+    delayed_rejections: Slots,
 }
 
 /// The rate limiter of one node. Clones share their state.
@@ -213,12 +213,21 @@ impl RateLimiter {
         let state = State {
             usage: BTreeMap::new(),
             swept: clock.monotonic(),
-            requests: SlotPool::new((requests_max / 2).max(1)),
+            requests: SlotPool::new(0),
             buffers: SlotPool::new((bodies_max / 2).max(1)),
         };
-        let delayed = requests_max.saturating_mul(DELAYED_REJECTIONS_PER_REQUEST);
-        let delayed_rejections = Arc::new(Semaphore::new(delayed.min(Semaphore::MAX_PERMITS)));
-        Self(Arc::new(Shared { source, clock, state: Mutex::new(state), delayed_rejections }))
+        let (state, delayed_rejections) = (Mutex::new(state), Slots::default());
+        let limiter = Self(Arc::new(Shared { source, clock, state, delayed_rejections }));
+        limiter.set_requests_max(requests_max);
+        limiter
+    }
+
+    /// Adapts the limiter to a node that accepts `requests_max` concurrent requests on each listener.
+    pub fn set_requests_max(&self, requests_max: usize) {
+        self.0.state.lock().requests.capacity = (requests_max / 2).max(1);
+        self.0
+            .delayed_rejections
+            .set_limit(requests_max.saturating_mul(DELAYED_REJECTIONS_PER_REQUEST));
     }
 
     /// Returns the limits of `tenants` that apply to `kind`.
@@ -340,7 +349,7 @@ impl RateLimiter {
         if !is_throttled(&response) {
             return response;
         }
-        let Ok(permit) = Arc::clone(&self.0.delayed_rejections).try_acquire_owned() else {
+        let Some(permit) = self.0.delayed_rejections.try_acquire() else {
             return response;
         };
         response.map(|body| delay_body(body, self.0.clock.sleep(REJECTION_DELAY), permit))

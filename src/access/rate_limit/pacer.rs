@@ -11,7 +11,8 @@ use axum::body::Body;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http_body::{Frame, SizeHint};
-use tokio::sync::OwnedSemaphorePermit;
+
+use quorate_network::http::Slot;
 
 use super::limiter::{Limit, Shared, Tenant};
 use super::metrics;
@@ -189,17 +190,13 @@ impl http_body::Body for PacedBody {
 }
 
 /// Returns a body that yields the data of `body` after `delay`. It holds `permit` until then.
-pub(super) fn delay_body(
-    body: Body,
-    delay: BoxFuture<'static, ()>,
-    permit: OwnedSemaphorePermit,
-) -> Body {
+pub(super) fn delay_body(body: Body, delay: BoxFuture<'static, ()>, permit: Slot) -> Body {
     Body::new(DelayedBody { body, delay: Some((delay, permit)) })
 }
 
 struct DelayedBody {
     body: Body,
-    delay: Option<(BoxFuture<'static, ()>, OwnedSemaphorePermit)>,
+    delay: Option<(BoxFuture<'static, ()>, Slot)>,
 }
 
 impl http_body::Body for DelayedBody {

@@ -8,7 +8,9 @@ use super::limiter::Tenant;
 /// free. One tenant therefore holds at most half of the slots, the next one half of the rest, and
 /// the last slot goes only to a tenant that has none.
 pub(super) struct SlotPool {
-    free: usize,
+    /// The number of slots. After a reload it can be lower than `used`.
+    pub(super) capacity: usize,
+    used: usize,
     /// Slots in use by tenant. A tenant without slots has no entry.
     held: BTreeMap<Tenant, usize>,
 }
@@ -16,18 +18,18 @@ pub(super) struct SlotPool {
 impl SlotPool {
     /// Creates a pool of `capacity` slots.
     pub(super) const fn new(capacity: usize) -> Self {
-        Self { free: capacity, held: BTreeMap::new() }
+        Self { capacity, used: 0, held: BTreeMap::new() }
     }
 
     /// Returns whether a transfer that belongs to all of `tenants` may take a slot.
     pub(super) fn has_slot_for(&self, tenants: &[Tenant]) -> bool {
         let most = tenants.iter().filter_map(|tenant| self.held.get(tenant)).max();
-        most.copied().unwrap_or(0) < self.free
+        most.copied().unwrap_or(0) < self.capacity.saturating_sub(self.used)
     }
 
     /// Takes one slot, which counts for each of `tenants`.
     pub(super) fn take(&mut self, tenants: &[Tenant]) {
-        self.free = self.free.saturating_sub(1);
+        self.used += 1;
         for tenant in tenants {
             *self.held.entry(tenant.clone()).or_default() += 1;
         }
@@ -35,7 +37,7 @@ impl SlotPool {
 
     /// Releases a slot that was taken for `tenants`.
     pub(super) fn release(&mut self, tenants: &[Tenant]) {
-        self.free += 1;
+        self.used = self.used.saturating_sub(1);
         for tenant in tenants {
             match self.held.get_mut(tenant) {
                 Some(held) if *held > 1 => *held -= 1,

@@ -53,6 +53,7 @@ use super::rate_limits::{BucketSummary, KeyReport};
 use super::rebuild::RebuildApproval;
 use super::repair::{RepairReport, RepairRequest};
 use super::secret::{SecretChange, SecretReport};
+use super::settings::{NodeDiagnostics, ReloadReport, SettingsReport};
 use super::sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
 use super::targets::{TargetChange, TargetReport, TargetTest};
 use super::upgrade::{FinalizeRequest, UpgradeReport};
@@ -112,6 +113,13 @@ endpoints! {
         CHANGE_DISK: POST "/v1/disks", Body<DiskChange> => OK DisksOverview;
         /// Get the logical and raw bytes of the cluster, by medium and storage class.
         USAGE: GET "/v1/usage", () => OK UsageReport;
+        /// Get the effective settings of all nodes, without secrets.
+        SETTINGS: GET "/v1/config", () => OK SettingsReport;
+        /// Make all nodes reread their configuration and TLS certificate. If a node finds an invalid
+        /// file, no node changes anything, and the response has the status 200 too.
+        RELOAD_SETTINGS: POST "/v1/config/reload", () => OK ReloadReport;
+        /// Get the metrics, workers and disks of any node.
+        NODE_DIAGNOSTICS: GET "/v1/nodes/{name}/diagnostics", () => OK NodeDiagnostics;
     }
 
     "export" {

@@ -15,7 +15,8 @@ pub type ApiResult<T> = Result<T, AdminError>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum ErrorKind {
-    /// The admin token is missing or invalid (401).
+    /// The admin token is missing or invalid (401), or the read-only token does not allow the
+    /// request (403).
     Unauthorized,
     /// The request is malformed or has an invalid value (400).
     Invalid,

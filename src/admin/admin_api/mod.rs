@@ -1,7 +1,8 @@
 //! The admin API: JSON over HTTP with a bearer token, plus the metrics and health check endpoints.
 //!
 //! # Invariants
-//! 1. Every request under `/v1` requires the admin token, which is compared in constant time.
+//! 1. Every request under `/v1` requires the admin token, which is compared in constant time. The
+//!    read-only token is accepted only for the endpoints that `read_only` lists.
 //! 2. The metrics and health endpoints require no token and reveal no secret, bucket or key.
 //! 3. Every error body is `{code, message, next}`: a stable code, a description of the failure, and
 //!    the remedy.
@@ -31,10 +32,13 @@ mod nodes;
 mod object_health;
 mod ranges;
 mod rate_limits;
+mod read_only;
 mod rebuild;
+mod redaction;
 mod repair;
 mod router;
 mod secret;
+mod settings;
 mod sites;
 mod targets;
 mod upgrade;
@@ -93,12 +97,17 @@ pub use ranges::{
 };
 pub use rate_limits::{BucketSummary, KeyReport, RateLimitControl};
 pub use rebuild::RebuildApproval;
+pub use redaction::{HIDDEN, redact_urls};
 pub use repair::{
     Redundancy, RepairAction, RepairNode, RepairReport, RepairRequest, RepairRun,
     UnverifiedPartition,
 };
 pub use router::{AdminToken, misrouted_endpoints, routes, routes_with};
 pub use secret::{CREDENTIALS_SEALED, NodeSecret, RotationStage, SecretChange, SecretReport};
+pub use settings::{
+    MissingResponse, NodeDiagnostics, NodeReload, ReloadReport, ReloadState, SettingInfo,
+    SettingValue, SettingsReport,
+};
 pub use sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
 pub use targets::{
     TargetChange, TargetControl, TargetInfo, TargetReport, TargetRequest, TargetTest, TargetUse,

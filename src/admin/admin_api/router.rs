@@ -16,37 +16,48 @@ use quorate_base::env::metrics;
 use super::control::ClusterControl;
 use super::dispatch::Routes;
 use super::error::{AdminError, ErrorKind};
-use super::{endpoints, handlers};
+use super::{endpoints, handlers, read_only};
 
 /// The accepted bearer tokens. They are stored and compared as SHA-256 hashes, so the duration of a
 /// comparison reveals nothing about a token.
 #[derive(Clone)]
-pub struct AdminToken(Vec<[u8; 32]>);
+pub struct AdminToken {
+    full: Vec<[u8; 32]>,
+    read_only: Option<[u8; 32]>,
+}
 
 impl AdminToken {
     /// Creates a set that accepts only `token`.
     #[must_use]
     pub fn new(token: &str) -> Self {
-        Self(vec![hash(token.as_bytes())])
+        Self { full: vec![hash(token.as_bytes())], read_only: None }
     }
 
     /// Adds `token` to the accepted tokens.
     #[must_use]
     pub fn or(mut self, token: &str) -> Self {
-        self.0.push(hash(token.as_bytes()));
+        self.full.push(hash(token.as_bytes()));
         self
     }
 
-    fn matches(&self, headers: &HeaderMap) -> bool {
-        let presented = headers
-            .get(header::AUTHORIZATION)
-            .and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
-        let Some(presented) = presented else { return false };
-        let presented = hash(presented);
-        self.0.iter().any(|token| {
-            token.iter().zip(presented).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
-        })
+    /// Sets the token that may call only the endpoints for monitoring.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_read_only(self, token: Option<&str>) -> Self {
+        Self { read_only: token.map(|token| hash(token.as_bytes())), ..self }
     }
+}
+
+/// Returns whether `headers` have a bearer token with one of the `accepted` hashes.
+fn has_token(headers: &HeaderMap, accepted: &[[u8; 32]]) -> bool {
+    let presented = headers
+        .get(header::AUTHORIZATION)
+        .and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
+    let Some(presented) = presented else { return false };
+    let presented = hash(presented);
+    accepted.iter().any(|token| {
+        token.iter().zip(presented).fold(0, |difference, (a, b)| difference | (a ^ b)) == 0
+    })
 }
 
 fn hash(token: &[u8]) -> [u8; 32] {
@@ -116,7 +127,10 @@ async fn require_token(State(token): State<AdminToken>, request: Request, next: 
         event.api = Api::Admin;
         event.operation = route.map(|route| format!("{} {}", request.method(), route.as_str()));
     });
-    if token.matches(request.headers()) {
+    if has_token(request.headers(), token.read_only.as_slice()) {
+        return read_only::serve(request, next).await;
+    }
+    if has_token(request.headers(), &token.full) {
         audit::operator();
         return next.run(request).await;
     }

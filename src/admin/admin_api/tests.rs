@@ -255,7 +255,7 @@ impl ClusterControl for FakeCluster {
 }
 
 fn api(health: HealthLevel) -> Router {
-    routes(Arc::new(FakeCluster(health)), AdminToken::new("right"))
+    routes(Arc::new(FakeCluster(health)), AdminToken::new("right").with_read_only(Some("monitor")))
 }
 
 async fn send(method: Method, path: &str, token: Option<&str>, body: &str) -> (StatusCode, String) {
@@ -405,4 +405,21 @@ fn debug_output_omits_the_secret() {
     };
 
     assert!(!format!("{request:?}").contains("hush"));
+}
+
+#[tokio::test]
+async fn read_only_token_is_denied_everything_that_is_not_listed() {
+    for operation in super::endpoints::ALL {
+        if super::read_only::ALLOWED.iter().any(|it| it.name == operation.name) {
+            assert_eq!(operation.method, Method::GET, "{}", operation.name);
+            let sensitive =
+                ["credentials", "identities", "encryption", "export", "objects", "targets"];
+            assert!(!sensitive.contains(&operation.tag), "{}", operation.name);
+            continue;
+        }
+        let path = operation.path.replace(['{', '}'], "");
+        let (status, _) = send(operation.method.clone(), &path, Some("monitor"), "{}").await;
+        assert_eq!(status, StatusCode::FORBIDDEN, "{}", operation.name);
+    }
+    assert_eq!(get("/v1/status", Some("monitor")).await, get("/v1/status", Some("right")).await);
 }

@@ -44,6 +44,7 @@ const ASSETS: &[Asset] = assets![
     "buckets.js",
     "cluster.js",
     "commands.js",
+    "configuration.js",
     "console.css",
     "copies.js",
     "crc32.js",

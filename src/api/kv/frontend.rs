@@ -124,6 +124,12 @@ impl KvFrontend {
         Self { waiting, default_level, ..self }
     }
 
+    /// Adapts the number of waiting readers to changed limits of the listeners.
+    #[doc(hidden)]
+    pub fn set_limits(&self, limits: &Limits) {
+        self.waiting.set_readers_max(limits.waiting_max());
+    }
+
     /// Returns this frontend with the hub that announces its writes and wakes its waiting reads.
     #[must_use]
     pub fn with_watch_hub(self, hub: WatchHub) -> Self {

@@ -171,6 +171,11 @@ impl WaitingReads {
         })
     }
 
+    /// Changes the number of waiting readers that the node accepts.
+    pub(super) fn set_readers_max(&self, total: usize) {
+        self.readers.set_limits(total - total / 4, total);
+    }
+
     fn clock(&self) -> &dyn Clock {
         &*self.catalog.coordinator().context().clock
     }

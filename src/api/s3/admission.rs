@@ -3,10 +3,9 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{Semaphore, SemaphorePermit};
-
 use quorate_catalog::is_small_body;
 use quorate_network::http::admission::{Permit, PermitPool};
+use quorate_network::http::{Slot, Slots};
 use quorate_registry::OwnerId;
 
 use super::access::caller::Caller;
@@ -25,7 +24,7 @@ const LISTENERS_MAX: usize = 512;
 
 /// Limits on the concurrent listeners, forms, uploads and documents of one node.
 pub(crate) struct Admission {
-    forms: Semaphore,
+    forms: Slots,
     listeners: Arc<PermitPool<OwnerId>>,
     uploads: Arc<PermitPool<OwnerId>>,
     large_bodies: Arc<PermitPool<OwnerId>>,
@@ -42,26 +41,32 @@ impl Admission {
     /// Creates the limits for a node that accepts `requests_max` concurrent requests and
     /// `bodies_max` concurrent large bodies.
     pub(crate) fn new(requests_max: usize, bodies_max: usize) -> Self {
-        // One caller must leave a quarter of each resource to the others. A cluster that serves a
-        // single application therefore loses little capacity.
-        let pool = |capacity: usize, total_max| PermitPool::new(capacity - capacity / 4, total_max);
-        Self {
-            forms: Semaphore::new((requests_max / REQUESTS_PER_FORM).max(1)),
+        let pool = |capacity, total_max| PermitPool::new(share_of_one_caller(capacity), total_max);
+        let admission = Self {
+            forms: Slots::default(),
             // The listener limits the total number of requests, and the catalog limits the total
             // number of bodies.
             uploads: pool(requests_max, usize::MAX),
             large_bodies: pool(bodies_max, usize::MAX),
             listeners: pool(LISTENERS_MAX, LISTENERS_MAX),
             document_bytes: pool(DOCUMENTS_BYTES_MAX, DOCUMENTS_BYTES_MAX),
-        }
+        };
+        admission.set_requests_max(requests_max);
+        admission
+    }
+
+    /// Adapts the limits to a node that accepts `requests_max` concurrent requests.
+    pub(crate) fn set_requests_max(&self, requests_max: usize) {
+        self.forms.set_limit((requests_max / REQUESTS_PER_FORM).max(1));
+        self.uploads.set_limits(share_of_one_caller(requests_max), usize::MAX);
     }
 
     /// Admits a browser form. The caller holds the permit while it reads the form's fields.
     ///
     /// # Errors
     /// Returns `SlowDown` if too many forms are being read.
-    pub(crate) fn admit_form(&self) -> Result<SemaphorePermit<'_>, S3Error> {
-        self.forms.try_acquire().map_err(|_| Code::SlowDown.into())
+    pub(crate) fn admit_form(&self) -> Result<Slot, S3Error> {
+        self.forms.try_acquire().ok_or_else(|| Code::SlowDown.into())
     }
 
     /// Admits an event listener, which holds the permit until it disconnects.
@@ -124,6 +129,12 @@ fn acquire(
             format!("Too many {resource} are in progress {scope} ({usage}). Retry later.");
         S3Error::with(Code::SlowDown, message)
     })
+}
+
+/// Returns the part of a resource that one caller may use. A quarter is left to the others, so a
+/// cluster that serves a single application loses little capacity.
+const fn share_of_one_caller(capacity: usize) -> usize {
+    capacity - capacity / 4
 }
 
 #[cfg(test)]

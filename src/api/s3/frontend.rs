@@ -134,6 +134,13 @@ impl S3Frontend {
         self
     }
 
+    /// Changes the limits that derive from the maximum number of in-flight requests.
+    #[doc(hidden)]
+    pub fn set_requests_max(&self, requests_max: usize) {
+        self.shared.admission.set_requests_max(requests_max);
+        self.shared.limiter.set_requests_max(requests_max);
+    }
+
     /// Returns the rate limiter, so that the node's other APIs can share it.
     #[doc(hidden)]
     pub fn rate_limiter(&self) -> RateLimiter {

@@ -6,13 +6,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
 /// A pool of resource units that are accounted by caller. `K` identifies a caller.
 pub struct PermitPool<K> {
-    per_caller_max: usize,
-    total_max: usize,
+    per_caller_max: AtomicUsize,
+    total_max: AtomicUsize,
     /// Units in use by caller. A caller that holds no permit has no entry.
     in_use: Mutex<BTreeMap<K, usize>>,
 }
@@ -39,7 +40,14 @@ impl<K: Ord + Clone> PermitPool<K> {
     /// Creates a pool that grants at most `per_caller_max` units to one caller and at most
     /// `total_max` units in total.
     pub fn new(per_caller_max: usize, total_max: usize) -> Arc<Self> {
+        let (per_caller_max, total_max) = (per_caller_max.into(), total_max.into());
         Arc::new(Self { per_caller_max, total_max, in_use: Mutex::default() })
+    }
+
+    /// Changes both limits. Existing permits stay valid, and count against the new limits.
+    pub fn set_limits(&self, per_caller_max: usize, total_max: usize) {
+        self.per_caller_max.store(per_caller_max, Ordering::Relaxed);
+        self.total_max.store(total_max, Ordering::Relaxed);
     }
 
     /// Reserves `units` for `caller` without waiting.
@@ -54,8 +62,8 @@ impl<K: Ord + Clone> PermitPool<K> {
         let mut in_use = self.in_use.lock();
         let caller_usage = in_use.get(&caller).copied().unwrap_or_default();
         let total_usage: usize = in_use.values().sum();
-        let is_caller_limit = caller_usage + units > self.per_caller_max;
-        if is_caller_limit || total_usage + units > self.total_max {
+        let is_caller_limit = caller_usage + units > self.per_caller_max.load(Ordering::Relaxed);
+        if is_caller_limit || total_usage + units > self.total_max.load(Ordering::Relaxed) {
             return Err(PoolExhausted { caller_usage, total_usage, is_caller_limit });
         }
         in_use.insert(caller.clone(), caller_usage + units);

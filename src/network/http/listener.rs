@@ -13,6 +13,7 @@ use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 use tower::ServiceExt;
 
 use quorate_base::env::{Clock, TaskHandle, Tasks, log, metrics, timeout_at};
@@ -21,6 +22,7 @@ use super::bulk::BulkState;
 use super::connection::Connection;
 use super::limits::Limits;
 use super::request_limiter::RequestLimiter;
+use super::slots::Slots;
 use super::tls::Tls;
 
 /// Limit on the unsent data that the kernel buffers for a socket (`TCP_NOTSENT_LOWAT`, see tcp(7)).
@@ -135,29 +137,46 @@ impl Listener {
         F: Future<Output = Response<Body>> + Send + 'static,
     {
         let (address, name) = (self.address, self.name);
-        let slots = Arc::new(Semaphore::new(self.limits.connections_max));
+        let limits =
+            LiveLimits { connections: Slots::default(), requests: RequestLimiter::new(name) };
+        limits.set(&self.limits);
+        let open = TaskTracker::new();
         let (stopping, abort) = (CancellationToken::new(), CancellationToken::new());
         let accept_loop = AcceptLoop {
-            requests: RequestLimiter::new(name, self.limits.requests_max),
+            limits: limits.clone(),
             listener: self,
             environment: environment.clone(),
-            slots: Arc::clone(&slots),
+            open: open.clone(),
             stopping: stopping.clone(),
             abort: abort.clone(),
         };
-        let connections_max = accept_loop.listener.limits.connections_max;
         let accept = environment.tasks.spawn("http accept", Box::pin(accept_loop.run(service)));
         log::info!(listener = name, %address, "listening");
         Server {
             name,
             address,
             clock: environment.clock,
-            slots,
-            connections_max,
+            open,
+            limits,
             stopping,
             abort,
             _accept: accept,
         }
+    }
+}
+
+/// The limits of a running listener that can change. Clones share their state.
+#[derive(Clone)]
+pub struct LiveLimits {
+    connections: Slots,
+    requests: RequestLimiter,
+}
+
+impl LiveLimits {
+    /// Applies the connection limit and the request limit of `limits` to new connections and requests.
+    pub fn set(&self, limits: &Limits) {
+        self.connections.set_limit(limits.connections_max);
+        self.requests.set_limit(limits.requests_max);
     }
 }
 
@@ -166,14 +185,20 @@ pub struct Server {
     name: &'static str,
     address: SocketAddr,
     clock: Arc<dyn Clock>,
-    slots: Arc<Semaphore>,
-    connections_max: usize,
+    open: TaskTracker,
+    limits: LiveLimits,
     stopping: CancellationToken,
     abort: CancellationToken,
     _accept: TaskHandle,
 }
 
 impl Server {
+    /// Returns the handle that changes this listener's limits.
+    #[doc(hidden)]
+    pub fn live_limits(&self) -> LiveLimits {
+        self.limits.clone()
+    }
+
     /// Returns the bound address, including the assigned port if port 0 was requested.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
@@ -184,11 +209,11 @@ impl Server {
     /// closes the remaining connections.
     pub async fn stop(self, grace: Duration) {
         self.stopping.cancel();
-        let all = u32::try_from(self.connections_max).unwrap_or(u32::MAX);
+        self.open.close();
         let deadline = self.clock.monotonic() + grace;
-        let idle = timeout_at(&*self.clock, deadline, self.slots.acquire_many(all)).await;
+        let idle = timeout_at(&*self.clock, deadline, self.open.wait()).await;
         if idle.is_none() {
-            let open = self.connections_max - self.slots.available_permits();
+            let open = self.open.len();
             log::warn!(
                 listener = self.name,
                 open,
@@ -208,8 +233,9 @@ impl Drop for Server {
 struct AcceptLoop {
     listener: Listener,
     environment: Environment,
-    slots: Arc<Semaphore>,
-    requests: RequestLimiter,
+    /// The open connections, for which a shutdown waits.
+    open: TaskTracker,
+    limits: LiveLimits,
     stopping: CancellationToken,
     abort: CancellationToken,
 }
@@ -244,9 +270,9 @@ impl AcceptLoop {
         F: Future<Output = Response<Body>> + Send + 'static,
     {
         let name = self.listener.name;
-        let slot = Arc::clone(&self.slots).try_acquire_owned();
+        let slot = self.limits.connections.try_acquire();
         let shared = Arc::clone(&self.environment.connections).try_acquire_owned();
-        let (Ok(slot), Ok(shared)) = (slot, shared) else {
+        let (Some(slot), Ok(shared)) = (slot, shared) else {
             REFUSED_CONNECTIONS.with_label_values(&[name]).inc();
             if self.listener.tls.is_none() {
                 // This response is best effort. If the write would block, the socket is just
@@ -265,11 +291,12 @@ impl AcceptLoop {
         let connection = Connection {
             environment: self.environment.clone(),
             limits: self.listener.limits,
-            requests: self.requests.clone(),
+            requests: self.limits.requests.clone(),
             stopping: self.stopping.clone(),
             bulk_state: bulk_state.clone(),
         };
         let (tls, abort) = (self.listener.tls.clone(), self.abort.clone());
+        let tracked = self.open.token();
         let task = async move {
             OPEN_CONNECTIONS.with_label_values(&[name]).inc();
             tokio::select! {
@@ -278,7 +305,7 @@ impl AcceptLoop {
                 () = connection.serve(stream, tls, service) => {}
             }
             OPEN_CONNECTIONS.with_label_values(&[name]).dec();
-            drop((slot, shared));
+            drop((slot, shared, tracked));
         };
         bulk_state.run(&self.environment.tasks, "http connection", Box::pin(task));
     }

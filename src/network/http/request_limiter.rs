@@ -1,17 +1,17 @@
 //! The limit on the in-flight requests of a listener.
 
 use std::future::Future;
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 use axum::body::Body;
 use http::{HeaderValue, Response, StatusCode, header};
 use prometheus::IntCounterVec;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use quorate_base::env::metrics;
 
 use super::health::is_health_check;
 use super::limits::WAITING_PER_REQUEST;
+use super::slots::{Slot, Slots};
 
 /// Maximum size of a response that counts as small.
 const SMALL_BYTES_MAX: u64 = 64 << 10;
@@ -49,24 +49,29 @@ pub(super) enum SlotClass {
 #[derive(Clone)]
 pub(super) struct RequestLimiter {
     listener: &'static str,
-    slots: Arc<Semaphore>,
+    slots: Slots,
     /// Slots for small responses. Any client can obtain a small response and leave it unread. A
     /// separate pool keeps such responses from blocking other clients. Health checks start in this
     /// pool, because their responses are small.
-    small: Arc<Semaphore>,
+    small: Slots,
     /// Slots for waiting reads, if this is a listener of the key-value API.
-    waiting: Option<Arc<Semaphore>>,
+    waiting: Option<Slots>,
 }
 
 impl RequestLimiter {
-    /// Creates a limiter that allows `requests_max` in-flight requests.
-    pub(super) fn new(listener: &'static str, requests_max: usize) -> Self {
-        let small = requests_max.saturating_mul(SMALL_PER_REQUEST).min(Semaphore::MAX_PERMITS);
-        let (slots, small) = (Semaphore::new(requests_max), Semaphore::new(small));
-        let waiting = requests_max.saturating_mul(WAITING_PER_REQUEST).min(Semaphore::MAX_PERMITS);
-        let waiting =
-            matches!(listener, "kv" | "kv.tls").then(|| Arc::new(Semaphore::new(waiting)));
-        Self { listener, slots: Arc::new(slots), small: Arc::new(small), waiting }
+    /// Creates a limiter that allows no requests until its limit is set.
+    pub(super) fn new(listener: &'static str) -> Self {
+        let waiting = matches!(listener, "kv" | "kv.tls").then(Slots::default);
+        Self { listener, slots: Slots::default(), small: Slots::default(), waiting }
+    }
+
+    /// Allows `requests_max` in-flight requests.
+    pub(super) fn set_limit(&self, requests_max: usize) {
+        self.slots.set_limit(requests_max);
+        self.small.set_limit(requests_max.saturating_mul(SMALL_PER_REQUEST));
+        if let Some(waiting) = &self.waiting {
+            waiting.set_limit(requests_max.saturating_mul(WAITING_PER_REQUEST));
+        }
     }
 
     /// Returns the pool from which `request` takes its first slot.
@@ -89,7 +94,7 @@ impl RequestLimiter {
         &self,
         service: impl Future<Output = Response<Body>>,
         class: SlotClass,
-    ) -> (Response<Body>, Option<OwnedSemaphorePermit>) {
+    ) -> (Response<Body>, Option<Slot>) {
         let Some(slot) = self.slot(class) else { return self.reject() };
         let response = service.await;
         let needed_class = if is_small(&response) { SlotClass::Small } else { SlotClass::General };
@@ -103,16 +108,16 @@ impl RequestLimiter {
         }
     }
 
-    fn slot(&self, class: SlotClass) -> Option<OwnedSemaphorePermit> {
+    fn slot(&self, class: SlotClass) -> Option<Slot> {
         let pool = match class {
             SlotClass::Small => &self.small,
             SlotClass::General => &self.slots,
             SlotClass::Waiting => self.waiting.as_ref()?,
         };
-        Arc::clone(pool).try_acquire_owned().ok()
+        pool.try_acquire()
     }
 
-    fn reject(&self) -> (Response<Body>, Option<OwnedSemaphorePermit>) {
+    fn reject(&self) -> (Response<Body>, Option<Slot>) {
         REJECTED_REQUESTS.with_label_values(&[self.listener]).inc();
         (slow_down(), None)
     }

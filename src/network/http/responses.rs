@@ -25,11 +25,11 @@ use bytes::{Buf, Bytes};
 use http::Response;
 use http_body::{Frame, SizeHint};
 use parking_lot::Mutex;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use super::bulk::{BulkGuard, BulkState};
 use super::request_limiter::response_length;
+use super::slots::Slot;
 use quorate_base::env::{Clock, Monotonic, log};
 
 /// Minimum read rate in bytes per second when request slots are scarce. Each time the client reads
@@ -76,7 +76,7 @@ impl ResponseTracker {
     pub(super) async fn track(
         &self,
         response: Response<Body>,
-        slot: Option<OwnedSemaphorePermit>,
+        slot: Option<Slot>,
     ) -> Response<TrackedBody> {
         let state = SendState::new(self.clock.monotonic());
         let clock = Arc::clone(&self.clock);
@@ -133,7 +133,7 @@ struct ResponseProgress {
     /// Token that resets the response's HTTP/2 stream. It is `None` for HTTP/1.
     reset: Option<CancellationToken>,
     /// The request slot, which is released when the response is complete.
-    slot: Option<OwnedSemaphorePermit>,
+    slot: Option<Slot>,
     bulk_guard: Option<BulkGuard>,
 }
 
@@ -191,8 +191,7 @@ impl ResponseProgress {
     /// Returns the time by which the client must read more data, or `None` if the response is
     /// waiting for the server.
     fn deadline(&self, stall_max: Duration) -> Option<Monotonic> {
-        let free = |slot: &OwnedSemaphorePermit| slot.semaphore().available_permits();
-        let is_scarce = self.slot.as_ref().is_some_and(|slot| free(slot) < FREE_SLOTS_MIN);
+        let is_scarce = self.slot.as_ref().is_some_and(|slot| slot.free_in_pool() < FREE_SLOTS_MIN);
         let state = self.state.lock();
         let allowance = stall_max + Duration::from_secs(state.written / BYTES_PER_SECOND_MIN);
         let timeout = match is_scarce {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use crate::peer_readiness::PeerReadiness;
+use crate::reloader::Reloader;
 use crate::secrets::Secrets;
 use crate::start::Node;
 use quorate_admin::admin_api::{
@@ -58,6 +59,7 @@ pub(crate) struct AdminBackend {
     pub(crate) started: Monotonic,
     pub(crate) traffic: TrafficHistory,
     pub(crate) secrets: Secrets,
+    pub(crate) reloader: Arc<Reloader>,
     pub(crate) peers: Arc<PeerReadiness>,
     pub(crate) drain: crate::drain::Drain,
     pub(crate) stop_cache: super::stop_check::StopCache,

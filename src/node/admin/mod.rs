@@ -6,6 +6,7 @@
 //! status` are in `health`.
 
 pub(super) mod control;
+mod diagnostics;
 mod disks;
 mod encryption;
 mod errors;
@@ -20,10 +21,12 @@ mod members;
 mod object_health;
 mod owners;
 mod partitions;
+pub(super) mod peer_queries;
 mod rebuild_approval;
 mod repair;
 pub(super) mod routes;
 mod secret_rotation;
+mod settings;
 mod sites;
 pub(super) mod status;
 mod stop_check;

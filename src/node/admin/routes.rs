@@ -18,6 +18,11 @@ pub(crate) fn handlers() -> Routes<AdminBackend> {
             call.control.finalize_upgrade(call.input?).await
         })
         .serve(endpoints::USAGE, async |call| Ok(call.control.node.usage_report().await))
+        .serve(endpoints::SETTINGS, async |call| Ok(call.control.settings_report().await))
+        .serve(endpoints::RELOAD_SETTINGS, async |call| Ok(call.control.reload_cluster().await))
+        .serve(endpoints::NODE_DIAGNOSTICS, async |call| {
+            call.control.diagnostics(&call.path[0]).await
+        })
 }
 
 #[cfg(test)]

@@ -7,6 +7,8 @@ use std::time::Duration;
 use quorate_base::types::ByteCount;
 use quorate_cluster::membership::MEMBERS_MAX;
 
+use super::admin::AdminExtensions;
+use super::extensions::Extensions;
 use super::load::ConfigError;
 use super::sections::Config;
 use super::values::{Secret, log_filter};
@@ -45,10 +47,17 @@ impl Config {
     /// # Errors
     /// Returns [`ConfigError::Unusable`] with all faults that were found.
     pub fn check(&self) -> Result<(), ConfigError> {
+        self.check_with(&Extensions::default())
+    }
+
+    /// Works like [`check`](Self::check) for a node that also has `extensions`.
+    #[doc(hidden)]
+    pub fn check_with(&self, extensions: &Extensions) -> Result<(), ConfigError> {
         let mut faults = Faults(Vec::new());
         self.check_names(&mut faults);
         self.check_addresses(&mut faults);
-        self.check_tls(&mut faults);
+        self.check_tls(&extensions.admin, &mut faults);
+        self.check_read_only_token(&extensions.admin, &mut faults);
         self.check_cluster_numbers(&mut faults);
         self.check_numeric_limits(&mut faults);
         faults.0.extend(self.oidc.faults());
@@ -95,10 +104,7 @@ impl Config {
             (secret, _) => check_secret(faults, "cluster.secret", secret.as_ref()),
         }
         check_previous_secret(faults, &self.cluster);
-        check_secret(faults, "admin.token", self.admin.token.as_ref());
-        if self.admin.token.as_ref().is_some_and(|it| it.reveal().contains(char::is_control)) {
-            faults.add("admin.token", "must not contain line breaks or other control characters");
-        }
+        check_token(faults, "admin.token", self.admin.token.as_ref());
         if !self.s3.region.as_deref().is_none_or(is_valid_name) {
             faults.add("s3.region", name_rule);
         }
@@ -167,12 +173,31 @@ impl Config {
             || self.website.tls_listen.is_some()
     }
 
-    fn check_tls(&self, faults: &mut Faults) {
+    fn check_read_only_token(&self, admin: &AdminExtensions, faults: &mut Faults) {
+        let Some(token) = &admin.read_only_token else { return };
+        check_token(faults, "admin.read_only_token", Some(token));
+        let powerful = [&self.admin.token, &self.cluster.secret, &self.cluster.previous_secret];
+        if powerful.into_iter().flatten().any(|it| it.reveal().trim() == token.reveal().trim()) {
+            faults.add(
+                "admin.read_only_token",
+                "must differ from admin.token and the cluster secret",
+            );
+        }
+    }
+
+    fn check_tls(&self, admin: &AdminExtensions, faults: &mut Faults) {
+        for (other, address) in
+            self.http_ports().into_iter().chain([("peer.listen", self.peer.listen)])
+        {
+            if admin.tls_listen.is_some_and(|it| collide(it, address)) {
+                faults.add("admin.tls_listen", format!("uses the same port as {other}"));
+            }
+        }
         let s3 = &self.s3;
         if s3.tls_cert.is_some() != s3.tls_key.is_some() {
             faults.add("s3.tls_cert", "s3.tls_cert and s3.tls_key must be set together");
         }
-        if s3.tls_cert.is_some() && !self.serves_https() {
+        if s3.tls_cert.is_some() && !self.serves_https() && admin.tls_listen.is_none() {
             faults.add(
                 "s3.tls_cert",
                 "is unused, because no HTTPS listener is configured: set s3.tls_listen",
@@ -285,6 +310,13 @@ fn check_previous_secret(faults: &mut Faults, cluster: &super::sections::Cluster
         let reason =
             "equals cluster.secret: set cluster.secret to the new secret, or remove this key";
         faults.add("cluster.previous_secret", reason);
+    }
+}
+
+fn check_token(faults: &mut Faults, key: &'static str, token: Option<&Secret>) {
+    check_secret(faults, key, token);
+    if token.is_some_and(|it| it.reveal().contains(char::is_control)) {
+        faults.add(key, "must not contain line breaks or other control characters");
     }
 }
 

@@ -19,7 +19,8 @@ use quorate_base::types::ByteCount;
 use quorate_catalog::ClassMedia;
 use quorate_topology::DEFAULT_REBUILD_AFTER;
 
-use super::normalized::bytes;
+use super::admin::AdminExtensions;
+use super::normalized::{address, bytes, file};
 use super::oidc::OidcExtensions;
 use super::sections::Config;
 use super::values::{duration, flag, list};
@@ -45,6 +46,8 @@ pub struct Extensions {
     pub classes: ClassMedia,
     /// Further keys of the `[s3]` section.
     pub s3: S3Extensions,
+    /// Further keys of the `[admin]` section.
+    pub admin: AdminExtensions,
     /// Further keys of the `[oidc]` section.
     pub oidc: OidcExtensions,
     /// Further keys of the `[limits]` section.
@@ -139,6 +142,8 @@ impl Extensions {
             ("node.stop_timeout", duration::format_duration(self.node.stop_timeout)),
             ("s3.ignored_headers", names.join(", ")),
             ("s3.private_buckets", self.s3.private_buckets.to_string()),
+            ("admin.tls_listen", self.admin.tls_listen.map(address).unwrap_or_default()),
+            ("admin.read_only_token_file", file(self.admin.read_only_token_file.as_ref())),
             ("oidc.console_userinfo", self.oidc.console_userinfo.as_str().to_owned()),
             ("repair.rebuild_after", duration::format_duration(self.repair.rebuild_after)),
             ("limits.read_cache", self.limits.read_cache.map(bytes).unwrap_or_default()),

@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 use serde::de::{self, Deserialize, Deserializer, Visitor};
 use serde::forward_to_deserialize_any;
 
+use super::admin::AdminExtensions;
 use super::audit::Audit;
 use super::classes::Classes;
 use super::extensions::{LimitsExtensions, NodeExtensions, RepairExtensions, S3Extensions};
@@ -45,6 +46,7 @@ pub(super) fn extension_keys() -> impl Iterator<Item = (&'static str, &'static s
     let extended = [
         ("node", fields_of::<NodeExtensions>()),
         ("s3", fields_of::<S3Extensions>()),
+        ("admin", fields_of::<AdminExtensions>()),
         ("oidc", fields_of::<OidcExtensions>()),
         ("limits", fields_of::<LimitsExtensions>()),
         ("repair", fields_of::<RepairExtensions>()),

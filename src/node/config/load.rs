@@ -106,6 +106,9 @@ impl ExtendedConfig {
             reason: error.to_string(),
         })?;
         loaded.config.read_secrets()?;
+        let admin = &mut loaded.extensions.admin;
+        let file = admin.read_only_token_file.as_deref();
+        read_secret("admin", "read_only_token", &mut admin.read_only_token, file)?;
         Ok(loaded)
     }
 
@@ -124,7 +127,11 @@ impl ExtendedConfig {
     /// Returns only the [`Config`], or an error if that would discard a setting.
     pub(super) fn into_config(self) -> Result<Config, ConfigError> {
         let changed = self.extensions.changed_settings();
-        let Some(&(key, _)) = changed.first() else { return Ok(self.config) };
+        let secret =
+            self.extensions.admin.read_only_token.as_ref().map(|_| "admin.read_only_token");
+        let Some(key) = changed.first().map(|(key, _)| *key).or(secret) else {
+            return Ok(self.config);
+        };
         let reason = "only the quorate binary supports this key; remove it".to_owned();
         Err(ConfigError::Malformed { origin: key.to_owned(), reason })
     }

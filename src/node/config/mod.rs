@@ -9,9 +9,11 @@
 //!
 //! Each component receives only the section that it needs. New keys belong in [`Extensions`].
 
+mod admin;
 mod audit;
 mod check;
 mod classes;
+mod comparison;
 mod disks;
 mod extensions;
 mod fileless;

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use quorate_admin::admin_api::redact_urls;
 use quorate_base::types::ByteCount;
 
 use super::sections::{Config, LogFormat};
@@ -18,10 +19,11 @@ impl Config {
     #[must_use]
     pub fn understood(&self) -> Vec<(&'static str, String)> {
         let defaults = Self::default().settings();
-        self.settings().into_iter().filter(|setting| !defaults.contains(setting)).collect()
+        let changed = self.settings().into_iter().filter(|setting| !defaults.contains(setting));
+        changed.map(|(key, value)| (key, redact_urls(&value))).collect()
     }
 
-    fn settings(&self) -> Vec<Setting> {
+    pub(super) fn settings(&self) -> Vec<Setting> {
         let identity = [self.oidc.shown(), self.ldap.shown(), self.audit.settings()];
         [self.listener_settings(), self.storage_settings(), identity.concat()].concat()
     }
@@ -115,14 +117,14 @@ pub(super) fn bytes(count: ByteCount) -> String {
     }
 }
 
-fn address(address: SocketAddr) -> String {
+pub(super) fn address(address: SocketAddr) -> String {
     match address.ip().is_unspecified() {
         true => format!("{address} (all addresses of this machine)"),
         false => address.to_string(),
     }
 }
 
-fn file(path: Option<&PathBuf>) -> String {
+pub(super) fn file(path: Option<&PathBuf>) -> String {
     path.map(|path| path.display().to_string()).unwrap_or_default()
 }
 
@@ -149,6 +151,7 @@ mod tests {
                     "cluster.secret",
                     "cluster.previous_secret",
                     "admin.token",
+                    "admin.read_only_token",
                     "vault.token",
                     "oidc.console_client_secret",
                     "ldap.bind_password",

@@ -317,3 +317,18 @@ fn invalid_and_conflicting_values_are_rejected() {
     let advertised = |c: &mut Config| c.peer.advertise = "0.0.0.0:9002".parse().ok();
     assert!(error_after(advertised).contains("peer.advertise"));
 }
+
+#[test]
+fn admin_https_and_the_read_only_token_are_validated() {
+    let mut config = valid_config();
+    (config.s3.tls_cert, config.s3.tls_key) = (Some("cert".into()), Some("key".into()));
+    let check = |keys: &str| {
+        let loaded = ExtendedConfig::from_table(format!("[admin]\n{keys}").parse().unwrap());
+        config.check_with(&loaded.unwrap().extensions).map_err(|error| error.to_string())
+    };
+
+    assert_eq!(check("tls_listen = 9007\nread_only_token = 'fedcba9876543210'"), Ok(()));
+    assert!(check("tls_listen = 9001").unwrap_err().contains("same port as admin.listen"));
+    assert!(check("read_only_token = 'short'").unwrap_err().contains("too short"));
+    assert!(check("read_only_token = '0123456789abcdef'").unwrap_err().contains("must differ"));
+}

@@ -19,7 +19,8 @@ const PREFIX: &str = "QUORATE_";
 
 /// The names of Quorate's variables that do not correspond to a configuration key. The names omit
 /// the `QUORATE_` prefix.
-const NON_CONFIG_VARIABLES: [&str; 13] = [
+const NON_CONFIG_VARIABLES: [&str; 14] = [
+    "ADMIN_CA_FILE",
     "ADMIN_TOKEN",
     "ADMIN_URL",
     "BUCKETS",

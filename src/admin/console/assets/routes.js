@@ -8,6 +8,7 @@ export const PAGES = {
   repair: { load: () => import('./repair.js'), menu: 'Repair', isForOperators: true },
   integrity: { load: () => import('./integrity.js'), menu: 'Integrity', isForOperators: true },
   disks: { load: () => import('./disks.js'), menu: 'Disks', isForOperators: true },
+  configuration: { load: () => import('./configuration.js'), menu: 'Configuration', isForOperators: true },
   buckets: { load: () => import('./buckets.js'), menu: 'Buckets' },
   objects: { load: () => import('./objects.js'), under: 'buckets' },
   object: { load: () => import('./object.js'), under: 'buckets' },
@@ -28,7 +29,7 @@ export const PAGES = {
 /** The sections of the menu, with their pages. The last section takes the pages that no section names. */
 export const SECTIONS = {
   Storage: ['buckets'],
-  Operations: ['cluster', 'ring', 'layout', 'repair', 'integrity', 'disks', 'sites'],
+  Operations: ['cluster', 'ring', 'layout', 'repair', 'integrity', 'disks', 'configuration', 'sites'],
   Security: ['credentials', 'users', 'encryption'],
   Integrations: [],
 };

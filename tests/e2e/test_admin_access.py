@@ -1,0 +1,80 @@
+"""HTTPS and the read-only token on the admin port."""
+
+import contextlib
+import json
+import os
+import pathlib
+import ssl
+from collections.abc import Callable
+
+import pytest
+import urllib3
+
+from cluster import PATIENCE_SECONDS, Cluster, Node, free_port, until
+
+READ_ONLY = "read-only-0123456789abcdef"
+TLS_PORT = free_port()
+URL = f"https://localhost:{TLS_PORT}"
+
+
+@pytest.fixture(scope="module")
+def node(new_module_cluster: Callable[..., Cluster], tmp_path_factory: pytest.TempPathFactory) -> Node:
+    file = tmp_path_factory.mktemp("admin") / "token"
+    file.write_text(READ_ONLY + "\n")
+    return new_module_cluster(1, more_config=f'tls_listen = "127.0.0.1:{TLS_PORT}"\nread_only_token_file = "{file}"').nodes[0]
+
+
+def test_the_cli_verifies_the_certificate_and_a_reload_renews_it(node: Node) -> None:
+    trusted = ("--admin-ca-file", str(node.certificate))
+    untrusted = node.cli("ring", "--admin-url", URL, check=False)
+    assert untrusted.returncode == 1 and "--admin-ca-file" in untrusted.stderr
+    node.cli("ring", "--admin-url", URL, "--admin-insecure")
+    node.cli("health", "--admin-url", URL.removeprefix("https://"), *trusted)
+    before = node.certificate.read_text()
+
+    node.certificate.write_text("half a certif")
+    rejected = node.cli("config", "reload", check=False)
+    assert rejected.returncode == 1 and "cert.pem" in rejected.stdout
+    assert ssl.get_server_certificate(("127.0.0.1", TLS_PORT)) == before
+
+    node.certificate.unlink()
+    assert node.cli("config", "reload").stdout == "n1: applied the TLS certificate\n"
+    assert node.certificate.read_text() != before
+    node.cli("ring", "--admin-url", URL, *trusted)
+    node.s3(tls=True).list_buckets()
+
+
+def test_the_read_only_token_works_exactly_where_it_is_documented(node: Node, tmp_path: pathlib.Path) -> None:
+    document = json.loads((pathlib.Path(__file__).parents[2] / "docs/openapi-admin.json").read_text())
+    pool = urllib3.PoolManager(ca_certs=str(node.certificate), headers={"Authorization": f"Bearer {READ_ONLY}"})
+    for path, methods in document["paths"].items():
+        for method, operation in methods.items():
+            response = pool.request(method.upper(), URL + path.format(name="n1", id="x", account="-"))
+            is_allowed = operation.get("security") == [] or {"readOnlyToken": []} in operation.get("security", [])
+            assert (response.status not in (401, 403)) == is_allowed, (method, path, response.data)
+            for secret in (node.cluster.secret, node.cluster.token, node.cluster.key[1]):
+                assert secret.encode() not in response.data, path
+
+    assert pool.request("GET", f"{URL}/console/admin/v1/keys").status == 401
+    for token, status in ((READ_ONLY, 401), (node.cluster.token, 201)):
+        response = pool.request("POST", f"{URL}/console/api/session", json={"token": token})
+        assert response.status == status and "set-cookie" not in response.headers
+    assert node.cli("report", str(tmp_path / "report.zip"), "--token", READ_ONLY).returncode == 0
+    assert "read-only token does not allow" in node.cli("key", "list", "--token", READ_ONLY, check=False).stderr
+
+
+def test_the_https_listener_is_live_while_the_node_is_starting(tmp_path: pathlib.Path) -> None:
+    # The startup cannot finish, because it reads a CA file that is a pipe without a writer.
+    os.mkfifo(tmp_path / "ca")
+    address = f"127.0.0.1:{free_port()}"
+    vault = f'[vault]\nurl = "https://127.0.0.1:{free_port()}"\ntoken = "x"\nca_file = "{tmp_path}/ca"'
+    with contextlib.closing(Cluster(1, more_config=f'tls_listen = "{address}"\n{vault}')) as cluster:
+        starting = cluster.nodes[0]
+        starting.write_config()
+        starting.start(wait=None)
+
+        def probe_error(kind: str) -> str:
+            return starting.cli("health", "--url", f"https://{address}/health/{kind}", "--admin-insecure", check=False).stderr
+
+        until(lambda: not probe_error("live"), PATIENCE_SECONDS, starting.tail)
+        assert "the node is starting" in probe_error("ready")
