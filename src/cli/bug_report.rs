@@ -29,7 +29,8 @@ use super::report::{Exit, Report};
 use super::table::format_time;
 
 /// The files that describe the whole cluster, apart from the status and the settings.
-const CLUSTER_FILES: [(&str, &Operation); 6] = [
+const CLUSTER_FILES: [(&str, &Operation); 7] = [
+    ("upgrade.json", endpoints::UPGRADE_STATUS.operation),
     ("layout.json", endpoints::LAYOUT.operation),
     ("ring.json", endpoints::RING.operation),
     ("transfers.json", endpoints::TRANSFERS.operation),

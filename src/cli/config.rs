@@ -56,7 +56,12 @@ pub(super) async fn run(global: &GlobalArgs, command: ConfigCommand) -> anyhow::
     match command {
         ConfigCommand::Check { file } => Box::pin(check(file)).await,
         ConfigCommand::Show(args) => settings::show(&global.admin()?, args, global.output).await,
-        ConfigCommand::Reload => settings::reload(&global.admin()?, global.output).await,
+        ConfigCommand::Reload => {
+            if global.admin_url.is_none() && global.token.is_none() {
+                ConfigSource::check_local_file()?;
+            }
+            settings::reload(&global.admin()?, global.output).await
+        }
     }
 }
 

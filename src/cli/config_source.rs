@@ -113,13 +113,27 @@ impl ConfigSource {
     /// configuration file is `QUORATE_CONFIG` if that is set, and otherwise the file of the system
     /// service if it is readable.
     pub(super) fn local_config() -> Config {
-        let service_file =
-            || Some(PathBuf::from(SERVICE_CONFIG_FILE)).filter(|file| File::open(file).is_ok());
-        let config = std::env::var_os("QUORATE_CONFIG").map(PathBuf::from).or_else(service_file);
-        let source = Self { config, ..Self::default() };
+        let source = Self::local();
         let started = source.resolve().ok().filter(|node| !node.is_new());
         let config = started.map(|node| node.config);
         config.or_else(|| source.read(std::env::vars_os()).ok()).unwrap_or_default()
+    }
+
+    fn local() -> Self {
+        let service_file =
+            || Some(PathBuf::from(SERVICE_CONFIG_FILE)).filter(|file| File::open(file).is_ok());
+        let config = std::env::var_os("QUORATE_CONFIG").map(PathBuf::from).or_else(service_file);
+        Self { config, ..Self::default() }
+    }
+
+    /// Returns the error in the local node's configuration file, which hides that node's token from
+    /// [`local_config`](Self::local_config).
+    pub(super) fn check_local_file() -> anyhow::Result<()> {
+        let source = Self::local();
+        if source.config.is_some() {
+            source.resolve()?;
+        }
+        Ok(())
     }
 
     /// Reads the configuration from flags, variables and the file, and applies defaults for the

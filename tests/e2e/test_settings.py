@@ -5,6 +5,7 @@ import json
 import pathlib
 import signal
 import socket
+import subprocess
 import urllib.parse
 import zipfile
 from collections.abc import Callable
@@ -12,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from cluster import BINARY, PATIENCE_SECONDS, Cluster, Node, free_port, until
+from cluster import BINARY, PATIENCE_SECONDS, Cluster, Node, clean_environment, free_port, until
 from content import MIB, data
 from membership import admin, small_cluster, status, wait_for, wait_until_down
 from prerequisites import former_binary
@@ -81,6 +82,15 @@ def test_a_reload_applies_only_valid_files_and_names_what_needs_a_restart(small_
     assert values(first, "log.filter") == {"info,quorate::s3=debug": ["n1"], "info": ["n2"]}
     differences = first.cli("config", "show", "--differences").stdout
     assert "log.filter *" in differences and "log.format" not in differences
+
+
+def test_a_reload_on_the_node_reports_the_mistake_in_the_file_that_holds_the_token(tmp_path: pathlib.Path) -> None:
+    (tmp_path / "file").write_text(f'[admin]\nlisten = "127.0.0.1:{free_port()}"\n[limits]\nrequests = 0')
+    environment = clean_environment(QUORATE_CONFIG=str(tmp_path / "file"), QUORATE_NODE__DATA_DIR=str(tmp_path))
+
+    run = subprocess.run([BINARY, "config", "reload"], env=environment, capture_output=True, text=True, check=False)
+
+    assert run.returncode == 1 and "limits.requests: must be at least 1" in run.stderr
 
 
 def test_reloaded_limits_apply_to_new_requests_and_interrupt_none(small_cluster: Clusters) -> None:

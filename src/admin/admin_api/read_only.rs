@@ -31,6 +31,8 @@ pub(super) const ALLOWED: &[&Operation] = &[
     endpoints::LAYOUT.operation,
     endpoints::TRANSFERS.operation,
     endpoints::LIST_NODES.operation,
+    endpoints::OK_TO_STOP.operation,
+    endpoints::UPGRADE_STATUS.operation,
     endpoints::HINTS.operation,
     endpoints::REPAIR_STATUS.operation,
     endpoints::LOSSES.operation,
@@ -42,7 +44,10 @@ pub(super) const ALLOWED: &[&Operation] = &[
 pub(super) async fn serve(request: Request, next: Next) -> Response {
     audit::monitor();
     let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
-    if !ALLOWED.iter().any(|it| it.method == request.method() && Some(it.path) == route) {
+    let is_scrape = request.method() == http::Method::GET && route == Some("/metrics/buckets");
+    if !is_scrape
+        && !ALLOWED.iter().any(|it| it.method == request.method() && Some(it.path) == route)
+    {
         let (method, path) = (request.method(), request.uri().path());
         let message = format!("the read-only token does not allow {method} {path}");
         let error = AdminError::new(ErrorKind::Unauthorized, message)

@@ -411,7 +411,9 @@ fn debug_output_omits_the_secret() {
 async fn read_only_token_is_denied_everything_that_is_not_listed() {
     for operation in super::endpoints::ALL {
         if super::read_only::ALLOWED.iter().any(|it| it.name == operation.name) {
-            assert_eq!(operation.method, Method::GET, "{}", operation.name);
+            // The stop check is a POST only because its question needs a body.
+            let is_read = operation.method == Method::GET || operation.name == "OK_TO_STOP";
+            assert!(is_read, "{}", operation.name);
             let sensitive =
                 ["credentials", "identities", "encryption", "export", "objects", "targets"];
             assert!(!sensitive.contains(&operation.tag), "{}", operation.name);
