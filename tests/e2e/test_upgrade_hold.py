@@ -55,11 +55,11 @@ class Ledger:
                 s3.put_object(Bucket="from-east", Key=key, Body=data(key, size), **options)
                 s3.put_object_tagging(Bucket="from-east", Key=key, Tagging={"TagSet": [{"Key": "a", "Value": step}]})
                 self.hashes[key] = hashlib.sha256(data(key, size)).digest()
-        # Without the hold, a large account becomes a delta log, and the entry gets delivery marks.
+        # Without the hold, a large account becomes a delta log.
         document = policy(allow("s3:GetObject", [f"arn:aws:s3:::{step}/{number}" for number in range(120)]))
         iam.create_policy(PolicyName=step, PolicyDocument=document)
         iam.create_user(UserName=step)
-        assert Kv(node).put("from-east", step, step.encode()).status < 300
+        assert Kv(node).put("quorum", step, step.encode(), headers={"x-quorate-ttl": "3600"}).status < 300
         self.steps.append(step)
 
     def check(self, node: Node) -> None:
@@ -94,7 +94,7 @@ def test_two_sites_are_upgraded_rolled_back_and_upgraded_again_under_load(new_cl
         ledger.write(first, step)
         for node in (last, remote):
             ledger.check(node)
-        assert all(Kv(last).values("from-east", it) == {it.encode()} for it in ledger.steps)
+        assert all(Kv(last).values("quorum", it) == {it.encode()} for it in ledger.steps)
         stored.check(last, facts)
         stored.check_copies(first, remote, step, stored.write_at_homes(first, remote, step))
         for load in loads:
@@ -110,6 +110,7 @@ def test_two_sites_are_upgraded_rolled_back_and_upgraded_again_under_load(new_cl
     await_state(nodes, stage="awaiting_finalization", held=True, revision=OLD_REVISION)
     assert "UPGRADE_HELD" in last.cli("status", check=False).stdout
     assert [try_new_policy(node) for node in (last, remote)] == ["ServiceUnavailable"] * 2
+    assert Kv(first).put("from-east", "replicated-entry", b"1").status >= 400
     write_and_check("held")
 
     restart_all(roll_back)
@@ -122,6 +123,7 @@ def test_two_sites_are_upgraded_rolled_back_and_upgraded_again_under_load(new_cl
     remote.cli("upgrade", "finalize", "--all-sites")
     await_state(nodes, stage="current", held=False)
     assert try_new_policy(last) == "no error"
+    eventually(lambda: Kv(first).put("from-east", "replicated-entry", b"1").status < 300, "entries are accepted")
     write_and_check("finalized")
     must_be_rare([failure for load in loads for failure in load.failures], sum(load.done for load in loads))
     until(lambda: first.cli("status", check=False).returncode == 0, 180, lambda: first.cli("status").stdout)
