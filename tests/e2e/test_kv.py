@@ -78,7 +78,7 @@ def test_writers_that_saw_nothing_of_each_other_leave_siblings(everywhere, bucke
     everywhere[0].put(bucket, "k", b"base")
     context = everywhere[1].get(bucket, "k").context
 
-    puts = [kv.put(bucket, "k", b"%d" % n, context) for n, kv in enumerate(everywhere)]
+    puts = [kv.put(bucket, "k", b"%d" % n, context, level="all") for n, kv in enumerate(everywhere)]
     read = everywhere[0].get(bucket, "k")
 
     assert [put.status for put in puts] == [204, 204, 204]
@@ -139,7 +139,8 @@ def test_head_says_what_get_would_say_without_the_values(kv, bucket):
 def test_a_deletion_with_a_context_leaves_what_it_had_not_seen(everywhere, bucket):
     first, second, _ = everywhere
     seen = first.put(bucket, "k", b"seen").context
-    second.put(bucket, "k", b"unseen")
+    # The response to a write counts the siblings on one replica, which must have this value.
+    assert second.put(bucket, "k", b"unseen", level="all").status == 204
 
     deleted = first.delete(bucket, "k", seen)
 
