@@ -1,5 +1,6 @@
 """Real nodes on loopback: started from a configuration file, ended by their recorded pids."""
 
+import collections
 import json
 import os
 import pathlib
@@ -20,7 +21,8 @@ BINARY = os.environ.get("QUORATE_BIN", "target/release/quorate")
 REGION = "us-east-1"
 # Cores are often shared with builds; what must be quick is measured where it matters.
 PATIENCE_SECONDS = 30
-GIVEN_PORTS = set()
+# Only recent ports are remembered, because a long run needs more ports than its range has.
+GIVEN_PORTS = collections.deque(maxlen=2000)
 # Each process of a run that is spread over several draws its ports from a range of its own.
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % 4
 PORTS = range(20000 + 2500 * WORKER, 22500 + 2500 * WORKER)
@@ -34,7 +36,7 @@ class NodeEnded(Exception):
 
 
 def free_port(kind=socket.SOCK_STREAM):
-    """A port that nobody listens on now, and that was not given before; outside the range from which the
+    """A port that nobody listens on now, and that was not given recently; outside the range from which the
     kernel draws others'."""
     while True:
         port = secrets.choice(PORTS)
@@ -48,7 +50,7 @@ def free_port(kind=socket.SOCK_STREAM):
                     stream.bind(("127.0.0.1", port))
             except OSError:
                 continue
-            GIVEN_PORTS.add(port)
+            GIVEN_PORTS.append(port)
             return port
 
 
@@ -175,6 +177,12 @@ token = "{self.cluster.token}"
             lambda: self.must_be_alive(),
         )
 
+    def voting_members(self) -> set[str]:
+        headers = {"Authorization": f"Bearer {self.cluster.token}"}
+        request = urllib.request.Request(f"{self.admin_url}/v1/status", headers=headers)
+        with urllib.request.urlopen(request, timeout=60) as response:
+            return {it["name"] for it in json.load(response)["nodes"] if it["liveness"] == "up" and it["votes"]}
+
     def must_be_alive(self):
         if not self.alive():
             raise NodeEnded(f"node {self.number} ended; {self.tail()}")
@@ -267,6 +275,7 @@ class Cluster:
         for node in self.nodes:
             node.wait("ready")
         self.nodes[0].wait("cluster")
+        self.wait_until_connected()
         self.key = self.create_key("e2e")
         return self
 
@@ -341,6 +350,17 @@ class Cluster:
             node.start(wait=None)
         for node in self.nodes:
             node.wait("ready")
+        self.wait_until_connected()
+
+    def wait_until_connected(self) -> None:
+        """Waits until the running nodes see each other as up and voting.
+
+        Readiness does not imply this, and a node sends registry changes only to the members that it sees as up.
+        """
+        running = [node for node in self.nodes if node.alive()]
+        names = {f"n{node.number}" for node in running}
+        for node in running:
+            until(lambda n=node: names <= n.voting_members(), 2 * PATIENCE_SECONDS, self.tails, node.must_be_alive)
 
     def kill_all(self):
         for node in self.nodes:

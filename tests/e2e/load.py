@@ -75,7 +75,7 @@ class Load:
     def acknowledged(self):
         """How many keys must be there."""
         return sum(
-            1 for w in self.workers for allowed in w.allowed.values() if ABSENT not in allowed
+            1 for w in self.workers for allowed in list(w.allowed.values()) if ABSENT not in allowed
         )
 
 

@@ -90,6 +90,22 @@ def fill(node, bucket, *options, count=40):
     return bodies
 
 
+def fill_across(node: Node, bucket: str, partitions: list[int], *options: str) -> dict[str, bytes]:
+    """Works like `fill`, and ensures that there are inline objects both inside and outside `partitions`.
+
+    The partitions of a bucket's shards depend on its random ID, so an unsuitable bucket is created again.
+    """
+    for _ in range(10):
+        bodies = fill(node, bucket, *options)
+        inline = [key for key, body in bodies.items() if len(body) < KIB]
+        used = {admin(node, f"locate?bucket={bucket}&key={key}")[1]["partition"] for key in inline}
+        if {partition in partitions for partition in used} == {True, False}:
+            return bodies
+        node.s3().delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key} for key in bodies]})
+        node.cli("bucket", "delete", bucket)
+    raise AssertionError(f"no bucket had objects both inside and outside the partitions {partitions}")
+
+
 def read_all(node, bucket, bodies):
     """Reads every object, checks the bytes that are returned, and returns the set of HTTP statuses."""
     client = node.s3()

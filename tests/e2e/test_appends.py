@@ -15,6 +15,7 @@ from content import KIB, MIB, data
 from programs import run
 from refusals import refused, send
 from test_packing import BUCKET, COLD, HASTY, PACKING, TWO_PLUS_ONE, is_packed, retried
+from test_quotas import wait_until_counted
 
 OFFSET = "x-amz-write-offset-bytes"
 # The object is inline at first. Later appends are merged, stored in one extent, or streamed.
@@ -204,6 +205,7 @@ def test_an_append_counts_towards_the_size_quota_only(cluster, s3, bucket):
 
     append(s3, bucket, 30 * KIB, data(2, 10 * KIB))
 
+    wait_until_counted(cluster.nodes[0], bucket, "40 KiB in 1 object")
     with refused("QuotaExceeded", status=403):
         append(s3, bucket, 40 * KIB, data(3, 70 * KIB))
 

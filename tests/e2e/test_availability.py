@@ -11,6 +11,7 @@ import botocore.exceptions
 from cluster import until
 from content import KIB, data
 from kv import Kv
+from membership import wait_until_down
 
 WRITES = 2_500
 WRITERS = 16
@@ -46,9 +47,9 @@ def test_any_two_owners_may_die_and_nothing_acknowledged_is_lost(new_cluster):
     for node in cluster.nodes[1:3]:
         node.kill()
     # Gossip needs about two seconds to notice; until then a request may wait for the dead.
-    until(lambda: first.cli("status", check=False).stdout.count("DOWN") >= 2, 20, lambda: "no DOWN")
-
     living = [cluster.nodes[0], cluster.nodes[3], cluster.nodes[4]]
+    for node in living:
+        wait_until_down(node, *cluster.nodes[1:3])
     clients = [node.s3() for node in living]
     body = data("available", KIB)
 
@@ -115,7 +116,8 @@ def test_values_of_both_sides_stand_side_by_side_when_all_are_back(new_cluster):
 
 
 def test_a_wiped_node_is_refilled_while_the_others_serve(new_cluster):
-    cluster = new_cluster(3, more_config='[repair]\ninterval = "10s"\n')
+    # With a short repair interval, verifications would expire faster than a busy machine renews them.
+    cluster = new_cluster(3)
     client = cluster.nodes[0].s3()
     client.create_bucket(Bucket="whole")
     sizes = [100, 20 * KIB, 600 * KIB, 3000 * KIB]
@@ -151,8 +153,8 @@ def test_a_wiped_node_is_refilled_while_the_others_serve(new_cluster):
     until(served_and_healthy, 90, lambda: cluster.nodes[0].cli("status", check=False).stdout)
     assert served > 0
     # Whole again: it alone has the bytes now, and one other the rows that agree.
-    shutil.rmtree(cluster.nodes[1].data_dir / "segments")
     cluster.nodes[1].kill()
+    shutil.rmtree(cluster.nodes[1].data_dir / "segments")
     reader = wiped.s3()
     until(lambda: "DOWN" in wiped.cli("status", check=False).stdout, 20, lambda: "up?")
     for key, body in bodies.items():

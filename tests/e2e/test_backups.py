@@ -40,6 +40,7 @@ def test_restic_backs_up_checks_prunes_and_restores_while_a_node_is_away(
     restic(second, "backup", root)
     restic(first, "check", "--read-data")
     third.start(wait="ready")
+    cluster.wait_until_connected()
     restic(third, "forget", "--keep-last", "1", "--prune")
     first.kill()
 

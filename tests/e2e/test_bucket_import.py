@@ -351,6 +351,7 @@ def test_another_node_continues_the_scan_of_a_killed_node(cluster, migration):
     until(lambda: m.command("status", m.name)["state"] == "finished", 120, lambda: m.command("status", m.name))
     assert stored(m.new, m.name) == {key: key.encode() + PADDING for key in keys}
     scanning.start(wait="ready")
+    cluster.wait_until_connected()
 
 
 @pytest.mark.lengthy

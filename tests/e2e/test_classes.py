@@ -146,6 +146,7 @@ def test_a_class_that_the_cluster_cannot_carry_is_refused_with_what_it_needs(con
 @pytest.mark.lengthy
 def test_what_nodes_say_differently_counts_as_not_said(configured):
     first, *_ = configured.nodes
+    first.s3().create_bucket(Bucket="wide")
     configured.more_config = '[classes]\nGLACIER = "copies"\n'
     configured.more(1)
     configured.change(first, "add", "n2")

@@ -94,6 +94,7 @@ def test_any_two_nodes_may_be_lost_and_more_may_be_away(six):
             nodes[lost].start(wait=None)
         for lost in pair:
             nodes[lost].wait("ready")
+        six.wait_until_connected()
 
     for lost in nodes[2:]:
         lost.kill()
@@ -104,6 +105,7 @@ def test_any_two_nodes_may_be_lost_and_more_may_be_away(six):
         lost.start(wait=None)
     for lost in nodes[2:]:
         lost.wait("ready")
+    six.wait_until_connected()
     must_be_whole(nodes[0].s3(), SIZES)
     must_be_whole(nodes[0].s3(), {f"with {pair} away": 3 * MIB for pair in [(1, 2), (0, 5), (3, 4)]})
 
@@ -175,10 +177,13 @@ def flip_bits(node):
                 file.seek(offset)
                 file.write(bytes([byte[0] ^ 0x10]))
     node.start(wait="ready")
+    node.cluster.wait_until_connected()
 
 
 def test_damaged_fragments_are_never_served_and_are_mended(six):
     sizes = {name: size for name, size in SIZES.items() if name != "small"}
+    # A PUT can be acknowledged without its last fragment, and three missing fragments would be too many.
+    until(lambda: all(has_all_fragments(six.nodes[0], name) for name in sizes), 120, six.tails)
     flip_bits(six.nodes[1])
     flip_bits(six.nodes[4])
     for _ in range(2):

@@ -28,6 +28,7 @@ from membership import admin, replica_names, wait_until_down
 from refusals import refused
 from replicas import add_target, new_bucket, replicate, rule
 from site_pair import SitePair
+from test_availability import owners_agree
 
 IS_HEAVY = os.environ.get("E2E_HEAVY") == "1"
 KEYS = int(os.environ.get("E2E_CONSOLE_KEYS", 1_000_000 if IS_HEAVY else 5_000))
@@ -128,6 +129,8 @@ def test_from_the_s3_port_to_a_first_object_and_back(new_tab, cluster, s3, tmp_p
     tab.confirm("Create")
     tab.sees("This bucket is empty")
     tab.upload(tmp_path / "hello.txt")
+    tab.sees("1 of 1 file uploaded")
+    until(lambda: owners_agree(node, "first-of-console", ["hello.txt"]), 30, node.tail)
     tab.follow("hello.txt")
 
     print(f"first object after {time.monotonic() - began:.1f} s")
@@ -537,7 +540,9 @@ def test_a_credential_is_made_granted_rotated_and_deleted_by_keyboard(operator, 
     keyboard = tab.page.keyboard
 
     def reach(target):
-        for _ in range(200):
+        # The number of controls grows with the keys that other tests have left in the shared cluster.
+        target.wait_for()
+        for _ in range(200 + tab.page.locator("a, button").count()):
             if target.evaluate("it => it === document.activeElement"):
                 return keyboard.press("Enter")
             keyboard.press("Tab")

@@ -58,6 +58,7 @@ def test_an_operator_gives_a_new_user_access(tab, cluster, account):
     tab.press("Create access key")
     tab.type("Expiry", "2099-01-01T12:00:30")
     tab.confirm("Create")
+    expect(tab.page.get_by_role("button", name="Done", exact=True)).to_be_visible()
     key = tuple(tab.top.locator("code").all_inner_texts()[:2])
     tab.confirm("Done")
     expect(tab.row("Access keys", key[0])).to_contain_text("2099-01-01 12:00:30")

@@ -94,6 +94,7 @@ def test_a_disk_is_pulled_under_load_and_no_request_fails(new_cluster):
     a, b, c = folders(node, "a", "b", "c")
     restart(node, a, b, c)
     second.wait("cluster")
+    cluster.wait_until_connected()
     bodies = fill(node, 30)
     assert all(disk(node, folder)["held"] > 0 for folder in (a, b, c))
 
@@ -123,6 +124,7 @@ def test_a_disk_is_pulled_under_load_and_no_request_fails(new_cluster):
             segment.unlink()
     second.start("ready")
     node.wait("cluster")
+    cluster.wait_until_connected()
     reads(node, bodies)
 
 

@@ -32,9 +32,11 @@ def test_a_killed_node_fails_no_request_for_long_and_loses_nothing(new_cluster):
         cluster.nodes[2].kill()
         killed = time.monotonic()
         time.sleep(12)
+        until(lambda: load.done > 100, 120, cluster.tails)
         before_return = load.done
         cluster.nodes[2].start(wait="ready")
         time.sleep(3)
+        until(lambda: load.acknowledged() > 40 and doomed.acknowledged() > 8, 120, cluster.tails)
 
     late = load.failed_after(killed + NOTICED_SECONDS)
     print(f"{load.done} requests, {len(load.failures)} failed, {len(late)} of them late")
@@ -58,7 +60,7 @@ def test_all_nodes_killed_while_writing_lose_nothing_that_was_acknowledged(new_c
     for turn in range(2):
         clients[0].create_bucket(Bucket=f"load-{turn}")
         with Load(clients, f"load-{turn}", seed=turn) as load:
-            time.sleep(4)
+            until(lambda load=load: load.acknowledged() > 40, 120, cluster.tails)
             cluster.kill_all()
             load.stop()
         loads.append(load)

@@ -108,8 +108,12 @@ def test_reads_that_miss_the_page_cache_of_a_hung_disk_do_not_block_other_reques
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def blocked_threads():
-        states = pathlib.Path(f"/proc/{node.process.pid}/task").glob("*/stat")
-        return sum(state.read_text().rpartition(") ")[2].startswith("D") for state in states)
+        count = 0
+        for state in pathlib.Path(f"/proc/{node.process.pid}/task").glob("*/stat"):
+            # An idle thread may exit meanwhile.
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                count += state.read_text().rpartition(") ")[2].startswith("D")
+        return count
 
     with concurrent.futures.ThreadPoolExecutor(COLD_READS) as pool, disk.hung():
         for key in bodies:

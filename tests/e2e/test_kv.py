@@ -457,6 +457,7 @@ def test_eventual_requests_go_on_with_two_of_three_nodes_gone(new_cluster):
     cluster.nodes[2].start()
     for node in cluster.nodes:
         node.wait("ready")
+    cluster.wait_until_connected()
     until(
         lambda: b"after" in Kv(third).values("kv-bucket", "k"), 30, lambda: "the write is not found"
     )

@@ -497,5 +497,6 @@ def test_encrypted_counters_sets_and_waiters_survive_the_loss_of_nodes(new_clust
     for action in (["rotate"], ["rewrap"], ["retire", "default", "1"]):
         until(lambda a=action: second.cli("encryption", *a, check=False).returncode == 0, 60, second.tail)
     assert merged() == expected and Kv(first).get(bucket, "cart").json()["expires"]
+    cluster.kill_all()
     stored = (path for path in cluster.nodes[1].data_dir.rglob("*") if path.is_file() and "meta" in path.parts)
     assert not any(secret.encode() in path.read_bytes() for path in stored)

@@ -3,6 +3,7 @@
 import concurrent.futures
 import datetime
 import secrets
+from time import sleep
 
 import pytest
 
@@ -57,8 +58,9 @@ def test_compliance_binds_everybody_until_its_time(s3, locked):
     ):
         with refused("AccessDenied", status=403):
             attempt()
-    while datetime.datetime.now(datetime.timezone.utc) < retention["RetainUntilDate"]:
-        pass
+    # The margin covers a node's error in measuring the clocks of its peers.
+    while later(seconds=-1) < retention["RetainUntilDate"]:
+        sleep(0.1)
     s3.delete_object(**where, VersionId=version)
 
 

@@ -14,6 +14,7 @@ from kv import Kv
 from minio_clients import Shell, sdk
 from programs import run
 from test_minio_admin import DENIED, call
+from test_quotas import wait_until_counted
 
 ROOT_KEY = ("admin", "admin-secret")
 pytestmark = pytest.mark.needs("mc")
@@ -38,6 +39,8 @@ def test_stat_counts_the_objects_of_the_callers_own_buckets(node: Node, tmp_path
     tenant("mc mb store/filled; printf 12345 | tee a >b; mc cp a b store/filled")
     Kv(node).put("filled", "entry", b"not an object")
 
+    # This replaces a cached count from before the upload.
+    wait_until_counted(node, "filled", "in 1 key")
     report = tenant("mc stat store/filled")
 
     assert "Total size: 10 B" in report and "Objects count: 2" in report

@@ -11,6 +11,7 @@ from minio.error import MinioAdminException
 from iam_accounts import Account, allow, client, deny, policy, session_key
 from minio_clients import Shell, sdk
 from refusals import presigned, refused, send
+from test_quotas import wait_until_counted
 
 needs_mc = pytest.mark.needs("mc")
 PREFIX = "/minio/admin/v3/"
@@ -186,6 +187,8 @@ def test_only_the_root_account_can_inspect_the_cluster(new_cluster, tmp_path):
     sh("mc admin user add store plain plain-secret")
     sh("mc mb store/counted; printf 12345 >file; mc cp file store/counted")
 
+    # This replaces a cached count from before the upload.
+    wait_until_counted(node, "counted", "in 1 object")
     report = sh("mc admin info store")
 
     assert "n1" in report and "Version: Quorate" in report and "5 B Used, 1 Bucket, 1 Object" in report

@@ -94,10 +94,10 @@ def test_large_puts_resume_over_quic_when_tcp_is_blackholed(isolated, fault):
     put_until_tcp_carries_them()
 
     def cut_midway():
-        sent = first.metric(PIPED)
         until(lambda: first.metric(PIPED) > sent, 30, first.tail)
         return BLACKHOLES[fault]([node.peer_port for node in isolated.nodes])
 
+    sent = first.metric(PIPED)
     heal = put_round(during=cut_midway)
     put_round()
 

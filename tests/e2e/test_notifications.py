@@ -255,6 +255,7 @@ def test_a_hot_key_keeps_its_order_when_the_target_moves(cluster, node, s3, new_
     target(node, "set", bucket, "--url", hook.url)
 
     assert [it.get("size") for it in hook.wait_for(41)] == [*range(1, 41), None]
+    wait_for_target(node, bucket, lambda it: it["pending"] == 0)
     s3.delete_bucket(Bucket=bucket)
     target(node, "remove", bucket)
 
@@ -329,6 +330,7 @@ def test_mc_event_with_a_webhook_from_minio_variables(cluster, hook, tmp_path):
     node.variables = {f"MINIO_NOTIFY_WEBHOOK_{name}_PRIMARY": value for name, value in settings.items()}
     node.start(wait="ready")
     node.variables = {}
+    cluster.wait_until_connected()
     for each in cluster.nodes:
         each.wait("cluster")
     mc = Shell(node.s3_port, cluster.key, tmp_path)

@@ -66,6 +66,7 @@ def test_a_node_that_was_away_shows_no_old_state_even_when_another_leaves(new_cl
 
     third.start(wait="ready")
     agrees(third.s3(), "away", bodies, gone)
+    cluster.wait_until_connected()
     first.kill()
     time.sleep(2)
 

@@ -50,6 +50,7 @@ def test_copies_go_by_tcp_also_to_a_node_that_was_killed_and_has_returned(new_cl
     third.kill()
     puts_until(s3, lambda: True)
     third.start(wait="ready")
+    cluster.wait_until_connected()
     keys = puts_until(s3, lambda: third.metric(PIPED) > 6 * MIB)
 
     first.kill()

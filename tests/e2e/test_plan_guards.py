@@ -10,9 +10,11 @@ from membership import (
     admin,
     destroy,
     fill,
+    fill_across,
     findings,
     grow_and_pause,
     read_all,
+    replica_names,
     small_cluster,  # noqa: F401 - a fixture
     status,
     wait_for,
@@ -119,7 +121,8 @@ def test_cancelling_the_growth_of_one_node_keeps_a_majority_of_the_voters(small_
 def test_every_command_that_gives_up_a_node_names_the_buckets_at_risk(small_cluster):
     cluster = small_cluster(4)
     first, _, _, fourth = cluster.nodes
-    single = fill(first, "single", "--n", "1", "--level", "quorum")
+    on_fourth = [number for number, names in enumerate(replica_names(first)) if names[0] == "n4"]
+    single = fill_across(first, "single", on_fourth, "--n", "1", "--level", "quorum")
     for name, options in {"pair": ["--n", "2"], "quick": ["--level", "eventual"], "triple": []}.items():
         fill(first, name, *options, count=1)
     cluster.more()

@@ -4,13 +4,22 @@ import time
 
 import pytest
 
-from cluster import until
+from cluster import Node, until
 from content import KIB, MIB, data
 from refusals import refused
 
 
 def limit(cluster, bucket, *limits):
     return cluster.nodes[0].cli("bucket", "set", bucket, *limits).stdout
+
+
+def wait_until_counted(node: Node, bucket: str, usage: str) -> None:
+    """Waits until `bucket info` shows `usage`. The replica that counts a shard may lag behind a write quorum."""
+
+    def info() -> str:
+        return node.cli("bucket", "info", bucket).stdout
+
+    until(lambda: usage in info(), 60, info)
 
 
 def fits(client, bucket, key, body):
@@ -28,14 +37,18 @@ def test_a_bucket_takes_as_many_bytes_as_its_quota_allows(cluster, s3, bucket):
     for number in range(3):
         s3.put_object(Bucket=bucket, Key=f"{number}", Body=part)
 
+    wait_until_counted(cluster.nodes[0], bucket, "in 3 objects")
     with refused("QuotaExceeded", status=403):
         s3.put_object(Bucket=bucket, Key="4", Body=part)
     s3.put_object(Bucket=bucket, Key="small", Body=b"fits")
+    wait_until_counted(cluster.nodes[0], bucket, "in 4 objects")
     with refused("QuotaExceeded", status=403):
         s3.copy_object(Bucket=bucket, Key="4", CopySource={"Bucket": bucket, "Key": "1"})
     # What was deleted makes room at once.
     s3.delete_object(Bucket=bucket, Key="0")
+    wait_until_counted(cluster.nodes[0], bucket, "in 3 objects")
     s3.put_object(Bucket=bucket, Key="4", Body=part)
+    wait_until_counted(cluster.nodes[0], bucket, "in 4 objects")
     info = cluster.nodes[1].cli("bucket", "info", bucket).stdout
     assert "Quota         1 MiB" in info and "in 4 objects" in info
     assert "no limit" in limit(cluster, bucket, "--quota", "none")
@@ -62,6 +75,7 @@ def test_each_version_counts_and_so_do_uploads_when_they_are_completed(cluster, 
     limit(cluster, bucket, "--max-objects", "2", "--quota", "12MiB")
     first = s3.put_object(Bucket=bucket, Key="k", Body=b"1")["VersionId"]
     s3.put_object(Bucket=bucket, Key="k", Body=b"2")
+    wait_until_counted(cluster.nodes[0], bucket, "in 2 objects")
     with refused("QuotaExceeded", status=403):
         s3.put_object(Bucket=bucket, Key="k", Body=b"3")
     s3.delete_object(Bucket=bucket, Key="k", VersionId=first)
@@ -74,6 +88,7 @@ def test_each_version_counts_and_so_do_uploads_when_they_are_completed(cluster, 
         parts.append({"PartNumber": number, "ETag": tag["ETag"]})
     # The parts fit, but the object would be the third.
     s3.put_object(Bucket=bucket, Key="k", Body=b"4")
+    wait_until_counted(cluster.nodes[0], bucket, "in 2 objects")
     with refused("QuotaExceeded", status=403):
         s3.complete_multipart_upload(**where, UploadId=upload, MultipartUpload={"Parts": parts})
     limit(cluster, bucket, "--max-objects", "3")
@@ -94,6 +109,8 @@ def test_an_owner_has_one_quota_for_all_buckets(cluster, owner):
     s3.put_object(Bucket="limited-a", Key="k", Body=b"x")
     s3.put_object(Bucket="limited-b", Key="k", Body=b"x")
 
+    for name in ("limited-a", "limited-b"):
+        wait_until_counted(cluster.nodes[0], name, "in 1 object")
     with refused("QuotaExceeded", status=403):
         s3.put_object(Bucket="limited-a", Key="l", Body=b"x")
     cluster.nodes[0].cli("key", "set", owner[0], "--max-objects", "none")

@@ -7,6 +7,7 @@ import pytest
 
 from cluster import Cluster, until
 from content import KIB, MIB, data
+from membership import wait_until_down
 
 BODIES = {f"k{size}": data(size, size) for size in (10, 20 * KIB, MIB + 1)}
 
@@ -57,6 +58,7 @@ def test_an_approval_rebuilds_one_member_once(cluster):
 
     # An approval needs no quorum, and covers only the member that it names.
     second.kill()
+    wait_until_down(first, second, third)
     approval = json.loads(first.cli("node", "rebuild", "n3", "-o", "json").stdout)
     assert (approval["name"], approval["held_by"]) == ("n3", "n1")
     must_not_start_empty(second)

@@ -224,7 +224,9 @@ def test_changes_survive_an_outage_of_the_target_and_the_loss_of_a_node(pair, so
         it.s3.put_object(Bucket=it.bucket, Key=f"k{number % 20}", Body=b"%d" % number)
     it.s3.delete_object(Bucket=it.bucket, Key="k0")
 
-    failing = await_state(it.node, it.bucket, lambda found: found["pending"] >= 20 and found["lag_seconds"] > 0)
+    failing = await_state(
+        it.node, it.bucket, lambda found: found["pending"] >= 20 and found["lag_seconds"] > 0 and found["last_error"]
+    )
     assert "connect" in failing["last_error"] and not failing["caught_up"]
     assert it.s3.get_object(Bucket=it.bucket, Key="k1")["ReplicationStatus"] == "PENDING"
     assert "failing" in it.node.cli("replication", "status").stdout
@@ -235,6 +237,7 @@ def test_changes_survive_an_outage_of_the_target_and_the_loss_of_a_node(pair, so
     assert stored(it.remote, it.copy) == stored(it.s3, it.bucket)
     assert status_of(it.s3, it.bucket, "k1") == "COMPLETED"
     source.nodes[1].start(wait="ready")
+    source.wait_until_connected()
 
 
 @pytest.mark.lengthy

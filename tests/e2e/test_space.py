@@ -248,7 +248,7 @@ def test_bytes_are_kept_for_owners_that_are_away_and_brought_to_them(small_clust
     for node in there:
         reads(node, bodies)
     # Most bytes are placed where all owners are there; the records are not.
-    assert sum(node.metric("quorate_hints") for node in there) > 0
+    until(lambda: sum(node.metric("quorate_hints") for node in there) > 0, 30, cluster.tails)
 
     for node in away:
         node.start(wait=None)

@@ -12,6 +12,7 @@ from membership import (
     PARTITIONS,
     destroy,
     fill,
+    fill_across,
     findings,
     read_all,
     replica_names,
@@ -72,8 +73,8 @@ def test_two_of_three_lost_nodes_are_recovered_by_following_the_advice(small_clu
 def test_joining_replicas_do_not_count_while_one_node_is_lost_and_one_is_down(small_cluster):
     cluster = small_cluster(5)
     first, _, _, fourth, fifth = cluster.nodes
-    bodies = fill(first, "kept")
     shared = [number for number, names in enumerate(replica_names(first)) if {"n4", "n5"} <= set(names)]
+    bodies = fill_across(first, "kept", shared)
     cluster.more()
     destroy(fifth)
     wait_until_down(first, fifth)

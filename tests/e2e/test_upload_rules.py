@@ -10,7 +10,7 @@ from content import MIB, data
 from refusals import refused, send
 from test_encryption import OURS
 from test_policies import allow, owner_id, policy
-from test_quotas import fits
+from test_quotas import fits, wait_until_counted
 
 SSE = "s3:x-amz-server-side-encryption"
 DAYS = "s3:object-lock-remaining-retention-days"
@@ -211,6 +211,7 @@ def test_parts_of_open_uploads_count_towards_an_owners_quota(cluster):
     first, second = create(s3, "parts-limited-a"), create(s3, "parts-limited-b")
     s3.upload_part(PartNumber=1, Body=data("part", 2 * MIB), **first)
 
+    wait_until_counted(cluster.nodes[0], "parts-limited-a", "2 MiB in 1 part")
     with refused("QuotaExceeded", status=403):
         s3.upload_part(PartNumber=1, Body=data("part", 2 * MIB), **second)
     s3.abort_multipart_upload(**first)
