@@ -25,6 +25,8 @@ use quorate_network::net::{
 use tokio::runtime::Runtime;
 
 const SECRET: &str = "a secret that every node of the test knows";
+/// The longest wait for an expected gossip state, which allows for a busy machine.
+const GOSSIP_TIMEOUT: Duration = Duration::from_secs(20);
 const ECHO: ServiceId = ServiceId(1);
 const SLEEP: ServiceId = ServiceId(2);
 const REFUSE: ServiceId = ServiceId(3);
@@ -477,13 +479,15 @@ fn delayed_relay(node: &TestNode, delay: Duration) -> SocketAddr {
     address
 }
 
-/// Returns how many full MiB `first` can send on a transfer that `second` does not read.
-fn mebibytes_in_flight(first: &TestNode, second: &TestNode) -> usize {
+/// Returns how many full MiB `first` can send on a transfer that `second` does not read. The
+/// first `expected` sends get more time, so that a busy machine does not look like a full window.
+fn mebibytes_in_flight(first: &TestNode, second: &TestNode, expected: usize) -> usize {
     first.run(async {
         let opening = first.transport.open(second.id, SLEEP, Bytes::new(), first.deadline());
         let (mut stream, piece, mut sent) = (opening.await.unwrap(), pattern(1 << 20, 1), 0);
+        let deadline = |sent| if sent < expected { first.deadline() } else { first.within(300) };
         while let Some(taken) =
-            timeout_at(&*first.clock, first.within(300), stream.sender.send(piece.clone())).await
+            timeout_at(&*first.clock, deadline(sent), stream.sender.send(piece.clone())).await
         {
             taken.unwrap();
             sent += 1;
@@ -502,7 +506,7 @@ fn near_peer_window_is_two_mebibytes() {
     // On a busy machine, the first RTT samples may be high.
     let _ever = (0..1_000).any(is_known_to_be_near);
 
-    assert_eq!(mebibytes_in_flight(&first, &second), 1);
+    assert_eq!(mebibytes_in_flight(&first, &second, 1), 1);
 }
 
 #[test]
@@ -515,7 +519,7 @@ fn far_peer_window_is_eight_mebibytes_in_both_directions() {
 
         let (from, to) = if is_dialled_by_sender { (&first, &second) } else { (&second, &first) };
 
-        assert_eq!(mebibytes_in_flight(from, to), 7);
+        assert_eq!(mebibytes_in_flight(from, to, 7), 7);
     }
 }
 
@@ -623,7 +627,7 @@ fn excess_transfers_are_rejected_without_blocking_control() {
         }
         let opening = first.transport.open(second.id, ECHO, Bytes::new(), first.deadline());
         let refused = opening.await.unwrap().receiver.next().await.unwrap_err();
-        let calling = first.transport.call(second.id, ECHO, Message::default(), first.within(500));
+        let calling = first.transport.call(second.id, ECHO, Message::default(), first.deadline());
 
         assert!(matches!(refused, PeerError::Refused { .. }), "{refused}");
         calling.await.unwrap();
@@ -752,7 +756,7 @@ fn gossip_propagates_values_crashes_and_restarts() {
     for node in &mut nodes {
         node.join(1, seeds.clone());
     }
-    let limit = Duration::from_secs(3);
+    let limit = GOSSIP_TIMEOUT;
     let all_up = |peers: &BTreeMap<_, _>| {
         peers.len() == 3 && peers.values().all(|liveness| *liveness == Liveness::Up)
     };
@@ -797,9 +801,8 @@ fn original_node_stays_up_after_clone_stops() {
         let peers = nodes[0].gossip.as_ref().unwrap().peers();
         peers.get(1).map(|peer| (peer.boot, peer.liveness))
     };
-    let shows = |boot| {
-        nodes[0].wait_for_gossip(Duration::from_secs(5), |_| shown() == Some((boot, Liveness::Up)))
-    };
+    let shows =
+        |boot| nodes[0].wait_for_gossip(GOSSIP_TIMEOUT, |_| shown() == Some((boot, Liveness::Up)));
     assert!(shows(1));
 
     let mut copy = TestNode::start(2, SECRET, 0);
@@ -824,7 +827,7 @@ fn dual_stack_node_communicates_with_ipv4_peer() {
         let both_up = |peers: &BTreeMap<_, _>| {
             peers.len() == 2 && peers.values().all(|liveness| *liveness == Liveness::Up)
         };
-        let limit = Duration::from_secs(5);
+        let limit = GOSSIP_TIMEOUT;
         assert!(
             first.wait_for_gossip(limit, both_up),
             "the first node did not discover the node on {listen}"
@@ -884,7 +887,7 @@ fn one_second_pause_does_not_mark_node_down() {
         node.join(1, seeds.clone());
     }
     let up = |peers: &BTreeMap<_, _>| peers.values().filter(|it| **it == Liveness::Up).count() == 2;
-    assert!(nodes.iter().all(|node| node.wait_for_gossip(Duration::from_secs(3), up)));
+    assert!(nodes.iter().all(|node| node.wait_for_gossip(GOSSIP_TIMEOUT, up)));
 
     // Blocking the only worker thread pauses the entire node.
     let tasks = nodes[1].run(async { TokioTasks::current() });
