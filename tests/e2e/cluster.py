@@ -21,6 +21,8 @@ BINARY = os.environ.get("QUORATE_BIN", "target/release/quorate")
 REGION = "us-east-1"
 # Cores are often shared with builds; what must be quick is measured where it matters.
 PATIENCE_SECONDS = 30
+# A ring size for tests that repair often. Verifying the default ring every five seconds takes half a core.
+FEW_PARTITIONS = 32
 # Only recent ports are remembered, because a long run needs more ports than its range has.
 GIVEN_PORTS = collections.deque(maxlen=2000)
 # Each process of a run that is spread over several draws its ports from a range of its own.
@@ -106,6 +108,7 @@ class Node:
         self.data_dir.mkdir(parents=True, exist_ok=True)
         others = [n.peer_port for n in self.cluster.nodes if n is not self]
         peers = peers if peers is not None else [f"127.0.0.1:{port}" for port in others]
+        partitions = f"partitions = {self.cluster.partitions}\n" if self.cluster.partitions else ""
         self.config.write_text(
             f"""[node]
 name = "n{self.number}"
@@ -116,7 +119,7 @@ data_dir = "{self.data_dir}"
 [cluster]
 secret = "{secret or self.cluster.secret}"
 peers = {json.dumps(peers)}
-
+{partitions}
 [peer]
 listen = "127.0.0.1:{self.peer_port}"
 advertise = "127.0.0.1:{self.peer_port}"
@@ -252,7 +255,8 @@ token = "{self.cluster.token}"
 class Cluster:
     """Nodes that form one cluster, in a temporary folder."""
 
-    def __init__(self, count, data_dirs=None, more_config="", s3_config="", binary=BINARY):
+    def __init__(self, count, data_dirs=None, more_config="", s3_config="", binary=BINARY, partitions=None):
+        self.partitions = partitions
         self.binary = binary
         self.folder = pathlib.Path(tempfile.mkdtemp(prefix="quorate-e2e-"))
         self.secret = secrets.token_hex(32)

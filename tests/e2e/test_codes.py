@@ -6,7 +6,7 @@ import urllib.request
 import pytest
 from botocore.exceptions import ClientError
 
-from cluster import until
+from cluster import FEW_PARTITIONS, until
 from content import CHUNK, EXTENT, MIB, Stream
 
 CLASS = "STANDARD_IA"
@@ -67,7 +67,7 @@ def has_all_fragments(node, name, owners=None):
 
 @pytest.fixture
 def six(new_cluster):
-    cluster = new_cluster(6, more_config=CONFIG)
+    cluster = new_cluster(6, partitions=FEW_PARTITIONS, more_config=CONFIG)
     # The heads must bear the loss of two nodes, too.
     cluster.nodes[0].cli("bucket", "create", BUCKET, "--n", "5", "--owner", cluster.key[0])
     for name, size in SIZES.items():

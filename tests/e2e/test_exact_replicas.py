@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster import until
+from cluster import FEW_PARTITIONS, until
 from iam_accounts import Account, allow, deny, policy
 from refusals import refused, send
 from replicas import (
@@ -49,7 +49,7 @@ SSE_S3 = {"ServerSideEncryption": "AES256"}
 def pair(new_module_cluster):
     """Returns a function that creates a bucket in each cluster, and replicates the first to the second."""
     node = new_module_cluster(1).nodes[0]
-    destination = new_module_cluster(1, more_config=QUICK_COLLECTION)
+    destination = new_module_cluster(1, partitions=FEW_PARTITIONS, more_config=QUICK_COLLECTION)
     remote = destination.nodes[0]
 
     def create(versioned=False, **options):

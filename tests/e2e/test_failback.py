@@ -1,5 +1,6 @@
 """Failback of an unversioned bucket, in which every write of the failed home is delivered or set aside."""
 
+from cluster import FEW_PARTITIONS
 from site_pair import SitePair, contents, copy_states, eventually, read, report
 
 KEYS = [f"k{number:02}" for number in range(20)]
@@ -16,7 +17,7 @@ def write_all(node, bucket, body, deleted=()):
 
 
 def test_every_conflicting_write_of_a_failed_home_is_set_aside(new_cluster, request):
-    east, west = new_cluster(3), new_cluster(3)
+    east, west = new_cluster(3, partitions=FEW_PARTITIONS), new_cluster(3, partitions=FEW_PARTITIONS)
     # With this delay, east learns of its failover while some of its deliveries are in flight.
     sites = SitePair(east, west, round_trip=0.3)
     request.addfinalizer(sites.close)

@@ -12,7 +12,7 @@ import urllib.parse
 import pytest
 from botocore.exceptions import ClientError
 
-from cluster import PATIENCE_SECONDS, until
+from cluster import FEW_PARTITIONS, PATIENCE_SECONDS, until
 from content import KIB, MIB, data
 from kv import Kv
 
@@ -21,7 +21,7 @@ SIZES = {"inline": 100, "attached": 100 * KIB, "extent": MIB + 7}
 
 
 def encrypting_cluster(new_cluster, count=3):
-    cluster = new_cluster(count)
+    cluster = new_cluster(count, partitions=FEW_PARTITIONS)
     cluster.nodes[0].cli("encryption", "on")
     return cluster
 

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from botocore.exceptions import ClientError
 
-from cluster import until
+from cluster import FEW_PARTITIONS, until
 from content import KIB, MIB, data
 from test_reencoding import CUSTOMER_KEY, cli_json, findings, kill, state, total
 from test_upgrade import upgrade
@@ -108,8 +108,9 @@ def fill_while_paused(cluster, sizes):
     first.cli("repair", "resume")
 
 
+@pytest.mark.lengthy
 def test_packing_saves_space_and_deletions_return_it_although_a_node_is_killed(new_cluster):
-    cluster = new_cluster(6, more_config=HASTY + PACKING)
+    cluster = new_cluster(6, partitions=FEW_PARTITIONS, more_config=HASTY + PACKING)
     first, victim = cluster.nodes[0], cluster.nodes[3]
     shapes = ((64 * KIB, 128), (512 * KIB, 96), (MIB, 72))
     sizes = {f"{number}/{size}": size for size, count in shapes for number in range(count)}
@@ -141,7 +142,7 @@ def test_packing_saves_space_and_deletions_return_it_although_a_node_is_killed(n
 @pytest.mark.lengthy
 @pytest.mark.parametrize("size", [64 * KIB, 512 * KIB, MIB])
 def test_disk_use_by_object_size(new_cluster, size):
-    cluster = new_cluster(6, more_config=HASTY + PACKING)
+    cluster = new_cluster(6, partitions=FEW_PARTITIONS, more_config=HASTY + PACKING)
     sizes = {f"object/{number}": size for number in range(192 * MIB // size)}
     fill_while_paused(cluster, sizes)
     ratio = await_ratio(cluster, sizes, 1.6)
@@ -151,7 +152,8 @@ def test_disk_use_by_object_size(new_cluster, size):
 
 
 def test_clients_cannot_tell_that_an_object_is_packed(new_cluster):
-    cluster = new_cluster(3, more_config=HASTY + PACKING + TWO_PLUS_ONE, s3_config='lifecycle_day = "1s"')
+    config = HASTY + PACKING + TWO_PLUS_ONE
+    cluster = new_cluster(3, partitions=FEW_PARTITIONS, more_config=config, s3_config='lifecycle_day = "1s"')
     first = cluster.nodes[0]
     client = first.s3(tls=True)
     client.create_bucket(Bucket=BUCKET)

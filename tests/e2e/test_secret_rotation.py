@@ -9,7 +9,7 @@ import urllib.request
 import pytest
 from botocore.exceptions import ClientError
 
-from cluster import BINARY, until
+from cluster import BINARY, FEW_PARTITIONS, until
 from content import KIB, MIB, data, digest
 from kv import Kv
 from load import Load
@@ -97,7 +97,7 @@ def restart_under_load(cluster, node, secret, previous=None):
 
 
 def test_the_runbook_rotates_the_secret_under_load_and_loses_nothing(new_cluster):
-    cluster = new_cluster(3)
+    cluster = new_cluster(3, partitions=FEW_PARTITIONS)
     first, second, third = cluster.nodes
     old, new = cluster.secret, secrets.token_hex(32)
     stored = Stored(cluster)
@@ -141,7 +141,7 @@ def test_the_runbook_rotates_the_secret_under_load_and_loses_nothing(new_cluster
 
 @pytest.mark.lengthy
 def test_swapping_the_secrets_reverses_a_rotation_after_its_rewrap(new_cluster):
-    cluster = new_cluster(3)
+    cluster = new_cluster(3, partitions=FEW_PARTITIONS)
     first, _, third = cluster.nodes
     old, new = cluster.secret, secrets.token_hex(32)
     stored = Stored(cluster)
@@ -179,7 +179,7 @@ def test_a_node_with_two_secrets_works_with_nodes_of_an_older_release(new_cluste
 
 
 def test_one_node_with_a_wrong_secret_is_named_by_itself_and_by_its_peers(new_cluster):
-    cluster = new_cluster(3)
+    cluster = new_cluster(3, partitions=FEW_PARTITIONS)
     first, _, third = cluster.nodes
     Stored(cluster)
 

@@ -9,7 +9,7 @@ import urllib.request
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from cluster import until
+from cluster import FEW_PARTITIONS, until
 from content import KIB, MIB, data
 from membership import small_cluster
 
@@ -85,7 +85,7 @@ def complete_an_upload(client):
 
 
 def test_the_room_of_overwritten_and_deleted_objects_comes_back(new_cluster):
-    cluster = new_cluster(3, more_config=QUICK)
+    cluster = new_cluster(3, partitions=FEW_PARTITIONS, more_config=QUICK)
     client = cluster.nodes[0].s3()
     client.create_bucket(Bucket="space")
     bodies = {f"k{n:02d}": data(f"first {n}", SIZES[n % 4]) for n in range(60)}
@@ -124,7 +124,7 @@ def lose_segments(node):
 
 
 def test_what_a_node_missed_comes_to_it_and_is_as_good_as_what_the_others_have(new_cluster):
-    cluster = new_cluster(3, more_config=QUICK)
+    cluster = new_cluster(3, partitions=FEW_PARTITIONS, more_config=QUICK)
     first, second, third = cluster.nodes
     client = first.s3()
     client.create_bucket(Bucket="space")
@@ -150,7 +150,7 @@ def test_what_a_node_missed_comes_to_it_and_is_as_good_as_what_the_others_have(n
 
 
 def test_a_damaged_chunk_is_mended_once_it_was_read(new_cluster):
-    cluster = new_cluster(3, more_config=QUICK)
+    cluster = new_cluster(3, partitions=FEW_PARTITIONS, more_config=QUICK)
     first, second, third = cluster.nodes
     client = first.s3()
     client.create_bucket(Bucket="space")
@@ -187,7 +187,7 @@ def test_a_damaged_chunk_is_mended_once_it_was_read(new_cluster):
 
 
 def test_what_a_dead_gateway_had_written_is_freed(new_cluster):
-    cluster = new_cluster(3, more_config=QUICK)
+    cluster = new_cluster(3, partitions=FEW_PARTITIONS, more_config=QUICK)
     first, second, _third = cluster.nodes
     first.s3().create_bucket(Bucket="space")
     first.s3().put_object(Bucket="space", Key="kept", Body=data("kept", 2 * MIB))
