@@ -86,8 +86,9 @@ def test_an_object_of_five_gibibytes_takes_no_more_memory_than_a_small_one(new_c
     assert max(watch.most) < BUSY_MAX, str(watch)
 
 
-def test_clients_that_read_nothing_hold_little_memory_and_get_all_when_they_go_on(new_cluster):
-    cluster = new_cluster(3, more_config='[limits]\nbody_bytes = "32MiB"\n')
+@pytest.mark.parametrize("cache", ["", 'read_cache = "0B"'], ids=["cached", "uncached"])
+def test_clients_that_read_nothing_hold_little_memory_and_get_all_when_they_go_on(new_cluster, cache):
+    cluster = new_cluster(3, more_config=f'[limits]\nbody_bytes = "32MiB"\n{cache}\n')
     node, body = cluster.nodes[0], os.urandom(24 * MIB)
     s3 = node.s3(max_pool_connections=200)
     s3.create_bucket(Bucket="films")

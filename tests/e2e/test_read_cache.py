@@ -1,6 +1,7 @@
 """The clients of a popular object share its disk reads."""
 
 import random
+import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
@@ -21,11 +22,14 @@ def test_clients_with_different_ranges_share_one_read(
     s3, body = node.s3(), random.Random(1).randbytes(72 * MIB)
     s3.create_bucket(Bucket="films")
     s3.put_object(Bucket="films", Key="k", Body=body, ServerSideEncryption="AES256")
+    # The downloads must overlap, however the threads are scheduled.
+    started = threading.Barrier(8, timeout=60)
     before = node.metric("quorate_store_segment_bytes_read_total")
 
     def download(client: int) -> None:
         position, end = client * 700_001, len(body) - client * 300_007
         response = s3.get_object(Bucket="films", Key="k", Range=f"bytes={position}-{end - 1}")
+        started.wait()
         for chunk in response["Body"].iter_chunks(MIB):
             assert body.startswith(chunk, position), position
             position += len(chunk)
