@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
-use futures_util::future::{Either, join_all, select};
+use futures_util::future::{Either, join, join_all, select};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{Key, NodeId};
 use quorate_catalog::{
@@ -204,6 +204,36 @@ fn concurrent_puts_each_create_a_version() {
             }
         });
     }
+}
+
+/// A write that loses a round is retried under another version name. A replica that accepted the
+/// first attempt has queued the write's data for garbage collection by then.
+#[test]
+fn versions_of_retried_writes_keep_their_data() {
+    with_versions(1, |harness| async move {
+        let (harness, network) = (&*harness, harness.cluster.world().network());
+        let mut acknowledged = Vec::new();
+        for round in 0..60_u8 {
+            let [from, to] = [0, 1 + round % 2].map(|it| TestCluster::id(usize::from(round + it)));
+            let puts = join_all((0..3).map(|node| Box::pin(harness.put(node, "k", 5_000))));
+            let fault = async {
+                harness.sleep(Duration::from_millis(u64::from(round))).await;
+                network.cut(from, to);
+                harness.sleep(Duration::from_millis(500)).await;
+                network.heal(from, to);
+            };
+            let (results, ()) = join(puts, fault).await;
+            acknowledged.extend(results.into_iter().flatten());
+        }
+
+        // Waits for several read grace periods.
+        harness.sleep(Duration::from_secs(400)).await;
+
+        assert!(acknowledged.len() > 60, "only {} writes succeeded", acknowledged.len());
+        for id in acknowledged {
+            assert_eq!(harness.size(0, "k", Some(id)).await, Some(5_000), "{id}");
+        }
+    });
 }
 
 #[test]
