@@ -1,7 +1,9 @@
 //! Determinism tests: the same seed must produce the same run, both within a process and across
 //! processes.
 
+use std::collections::BTreeMap;
 use std::process::Command;
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use quorate_simulation::entropy::Seed;
@@ -16,9 +18,17 @@ fn trace(scenario: &str, seed: u64) -> TraceSummary {
     scenario::find(scenario).unwrap().run_seed(Seed(seed), options).unwrap().trace
 }
 
+/// Returns the trace of the first run of a seed, which all tests in this file share.
+fn first_trace(scenario: &str, seed: u64) -> TraceSummary {
+    type Traces = BTreeMap<(String, u64), Arc<OnceLock<TraceSummary>>>;
+    static TRACES: Mutex<Traces> = Mutex::new(BTreeMap::new());
+    let slot = Arc::clone(TRACES.lock().unwrap().entry((scenario.to_owned(), seed)).or_default());
+    slot.get_or_init(|| trace(scenario, seed)).clone()
+}
+
 fn assert_deterministic_in_process(scenario: &str, seeds: u64) {
     for seed in 1..=seeds {
-        let first = trace(scenario, seed);
+        let first = first_trace(scenario, seed);
         let second = trace(scenario, seed);
 
         assert_eq!(first, second, "{scenario}, seed {seed}");
@@ -28,7 +38,7 @@ fn assert_deterministic_in_process(scenario: &str, seeds: u64) {
 
 fn assert_deterministic_across_processes(scenario: &str, seeds: u64) {
     let own: Vec<String> =
-        (1..=seeds).map(|seed| format!("{:016x}", trace(scenario, seed).hash)).collect();
+        (1..=seeds).map(|seed| format!("{:016x}", first_trace(scenario, seed).hash)).collect();
 
     let output = Command::new(env!("CARGO_BIN_EXE_quorate-simulation"))
         .args(["--scenario", scenario, "--seeds", &seeds.to_string()])
@@ -46,7 +56,7 @@ fn assert_deterministic_across_processes(scenario: &str, seeds: u64) {
 }
 
 fn assert_seeds_differ(scenario: &str, seeds: u64) {
-    let mut hashes: Vec<u64> = (1..=seeds).map(|seed| trace(scenario, seed).hash).collect();
+    let mut hashes: Vec<u64> = (1..=seeds).map(|seed| first_trace(scenario, seed).hash).collect();
     let runs = hashes.len();
 
     hashes.sort_unstable();

@@ -59,6 +59,27 @@ impl TestCluster {
         world.sleep(time.saturating_sub(world.elapsed())).await;
     }
 
+    /// Waits until garbage collection has checked the extents that exist now, which it does once the
+    /// purge watermarks have passed them.
+    async fn await_orphan_checks(&self) {
+        let world = self.cluster.world();
+        let nodes: Vec<_> =
+            world.nodes().into_iter().filter_map(|id| self.cluster.node(id)).collect();
+        let now = nodes[0].coordinator.context().now();
+        let has_passed = |partition| {
+            nodes
+                .iter()
+                .any(|it| it.coordinator.replica().standings().floors.of(partition).purged > now)
+        };
+        let deadline = world.time().elapsed() + Duration::from_secs(6 * 3_600);
+        while !nodes[0].topology.layout().unwrap().all_partitions().all(has_passed) {
+            assert!(world.time().elapsed() < deadline, "the purge watermarks do not advance");
+            world.time().sleep(Duration::from_secs(60)).await;
+        }
+        // This covers another repair round, the orphan scan and the read grace period.
+        world.time().sleep(Duration::from_secs(1_200)).await;
+    }
+
     fn advance_clock(&self, number: u8) {
         self.cluster.world().wall(Self::id(number)).unwrap().jump(HOUR_MILLIS);
     }
@@ -419,9 +440,7 @@ fn noncurrent_version_keeps_data_rewritten_by_a_late_transition() {
         }
         harness.put("large", NewObject::default()).await;
 
-        // Unreferenced extents are freed only after the fence has passed them, and the fence trails
-        // the clock by one hour.
-        harness.sleep_until(Duration::from_secs(9 * 3_600)).await;
+        harness.await_orphan_checks().await;
         assert_eq!(harness.read_large(version).await.class, StorageClass::GlacierIr);
     });
 }

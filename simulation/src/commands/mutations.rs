@@ -2,8 +2,8 @@
 #![expect(clippy::disallowed_methods, reason = "progress output reports real elapsed time")]
 
 use std::process::Command;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -165,8 +165,8 @@ fn verify_test(bug: &str, test: TestName) -> anyhow::Result<Detection> {
     Ok(if failed && passes { Detection::Detected } else { Detection::Missed })
 }
 
-/// Runs one test and returns its standard output.
-fn run_test(test: TestName, bug: Option<&str>) -> anyhow::Result<String> {
+/// Returns the Cargo command for the tests with planted bugs.
+fn cargo_test() -> Command {
     // The Makefile may append options to `CARGO`, and this command must use the same options.
     // Different options would trigger a full rebuild.
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
@@ -175,16 +175,46 @@ fn run_test(test: TestName, bug: Option<&str>) -> anyhow::Result<String> {
     command.args(cargo);
     command.args(["test", "--release", "--locked", "--workspace"]);
     command.args(["--features", "quorate-simulation/mutations"]);
-    match test.target {
-        mutations::LIBRARY => command.arg("--lib"),
-        _ => command.args(["--test", "simulation"]),
+    command
+}
+
+/// Builds the simulation tests and returns their executable. Starting Cargo takes longer than most
+/// of these tests, so Cargo is asked only once.
+fn simulation_tests() -> anyhow::Result<&'static str> {
+    static EXECUTABLE: OnceLock<String> = OnceLock::new();
+    if let Some(executable) = EXECUTABLE.get() {
+        return Ok(executable.as_str());
+    }
+    let options = ["--test", "simulation", "--no-run", "--message-format=json-render-diagnostics"];
+    let output = cargo_test().args(options).output().context("cannot run cargo")?;
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let executable = stdout
+        .lines()
+        .filter_map(|line| serde_json::from_str::<serde_json::Value>(line).ok())
+        .filter(|message| message["target"]["name"] == "simulation")
+        .find_map(|message| message["executable"].as_str().map(str::to_owned));
+    let Some(executable) = executable else {
+        bail!("cannot build the simulation tests: {}", String::from_utf8_lossy(&output.stderr));
     };
-    command.args(["--", "--exact", &test.path()]);
+    Ok(EXECUTABLE.get_or_init(|| executable).as_str())
+}
+
+/// Runs one test and returns its standard output.
+fn run_test(test: TestName, bug: Option<&str>) -> anyhow::Result<String> {
+    let mut command = match test.target {
+        mutations::LIBRARY => {
+            let mut command = cargo_test();
+            command.args(["--lib", "--"]);
+            command
+        }
+        _ => Command::new(simulation_tests()?),
+    };
+    command.args(["--exact", &test.path()]);
     command.env_remove("QUORATE_PLANT");
     if let Some(bug) = bug {
         command.env("QUORATE_PLANT", bug);
     }
-    let output = command.output().context("cannot run cargo")?;
+    let output = command.output().with_context(|| format!("cannot start test {}", test.name))?;
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     if !stdout.contains(&format!("test {} ... ", test.path())) {
         let stderr = String::from_utf8_lossy(&output.stderr);
