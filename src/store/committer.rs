@@ -23,6 +23,7 @@ use super::scan_cache::{ScanCache, ScanNumber, ScanSummaries, ScanSummary};
 use quorate_base::codec::Crc32c;
 use quorate_base::env::log;
 use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::timeline::{self, Resource};
 
 /// Number of striped key locks. Updates of two keys on the same stripe wait for each other.
 const LOCK_STRIPES: usize = 256;
@@ -60,7 +61,10 @@ impl CommitWait {
     pub(super) async fn done(self) -> Result<(), StoreError> {
         match self {
             Self::Nothing => Ok(()),
-            Self::Commit(receiver) => receiver.await.unwrap_or(Err(StoreError::Stopping)),
+            Self::Commit(receiver) => {
+                let _wait = timeline::wait(Resource::MetadataWrite);
+                receiver.await.unwrap_or(Err(StoreError::Stopping))
+            }
         }
     }
 }

@@ -11,6 +11,7 @@ use super::driver;
 use super::error::StoreError;
 use super::meta::{Batch, Cached, Family, KeyRange, MetaStore};
 use super::scan_cache::ScanCache;
+use quorate_base::env::timeline::{self, Resource};
 use quorate_base::env::{TaskHandle, Tasks, blocking};
 
 /// One node's rows. Clones share one committer, which stops when the last clone is dropped.
@@ -113,6 +114,7 @@ impl Rows {
         work: impl FnOnce(&dyn MetaStore) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
         let meta = Arc::clone(self.meta());
+        let _wait = timeline::wait(Resource::MetadataRead);
         let done = blocking(&self.inner.tasks, move || work(&*meta)).await;
         done.unwrap_or(Err(StoreError::Stopping))
     }

@@ -8,7 +8,7 @@ use crate::env::log;
 use prometheus::core::Collector;
 use prometheus::{
     CounterVec, Encoder, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge,
-    IntGaugeVec, Opts, TextEncoder,
+    IntGaugeVec, Opts, Registry, TextEncoder,
 };
 
 /// Upper bounds of the latency histogram buckets, in seconds (0.25 ms to 30 s).
@@ -21,11 +21,19 @@ pub const LATENCY_BUCKETS: [f64; 16] = [
     clippy::expect_used,
     reason = "names and labels are literals, and tests register every metric"
 )]
-fn register<C: Collector + Clone + 'static>(result: prometheus::Result<C>) -> C {
+fn register_in<C: Collector + Clone + 'static>(
+    registry: &Registry,
+    result: prometheus::Result<C>,
+) -> C {
     let collector = result.expect("metric name and labels must be valid");
-    prometheus::register(Box::new(collector.clone()))
+    registry
+        .register(Box::new(collector.clone()))
         .expect("each metric must be registered only once");
     collector
+}
+
+fn register<C: Collector + Clone + 'static>(result: prometheus::Result<C>) -> C {
+    register_in(prometheus::default_registry(), result)
 }
 
 /// Registers a counter. Call it once per name, from a `LazyLock`.
@@ -68,9 +76,52 @@ pub fn latencies(name: &str, help: &str, labels: &[&str]) -> HistogramVec {
 /// Renders all registered metrics in the Prometheus text format.
 #[must_use]
 pub fn exposition() -> String {
+    render(prometheus::default_registry())
+}
+
+fn render(registry: &Registry) -> String {
     let mut text = Vec::new();
-    if let Err(error) = TextEncoder::new().encode(&prometheus::gather(), &mut text) {
+    if let Err(error) = TextEncoder::new().encode(&registry.gather(), &mut text) {
         log::warn!(%error, "failed to encode metrics");
     }
     String::from_utf8(text).unwrap_or_default()
+}
+
+/// The metrics whose labels name tenants. They have a registry of their own, because `/metrics` needs
+/// no token.
+pub mod tenant {
+    use std::sync::LazyLock;
+
+    use parking_lot::RwLock;
+    use prometheus::{IntCounterVec, IntGaugeVec, Opts, Registry};
+
+    static REGISTRY: LazyLock<Registry> = LazyLock::new(Registry::new);
+    static REPLACING: RwLock<()> = RwLock::new(());
+
+    /// Registers a counter with labels.
+    #[must_use]
+    pub fn counters(name: &str, help: &str, labels: &[&str]) -> IntCounterVec {
+        super::register_in(&REGISTRY, IntCounterVec::new(Opts::new(name, help), labels))
+    }
+
+    /// Registers a gauge with labels.
+    #[must_use]
+    pub fn gauges(name: &str, help: &str, labels: &[&str]) -> IntGaugeVec {
+        super::register_in(&REGISTRY, IntGaugeVec::new(Opts::new(name, help), labels))
+    }
+
+    /// Removes all series of `families` and calls `fill`. No scrape sees the gap, which would reset
+    /// a pending alert.
+    pub fn replace(families: &[&IntGaugeVec], fill: impl FnOnce()) {
+        let _replacing = REPLACING.write();
+        families.iter().for_each(|family| family.reset());
+        fill();
+    }
+
+    /// Renders these metrics in the Prometheus text format.
+    #[must_use]
+    pub fn exposition() -> String {
+        let _stable = REPLACING.read();
+        super::render(&REGISTRY)
+    }
 }

@@ -17,6 +17,7 @@ pub mod mutation;
 pub mod probe;
 mod real;
 mod tasks;
+pub mod timeline;
 mod workers;
 
 pub use bulk_runtime::BulkThreads;

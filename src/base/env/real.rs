@@ -101,7 +101,7 @@ impl TokioTasks {
 
 impl Tasks for TokioTasks {
     fn spawn(&self, _name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle {
-        let handle = self.runtime.spawn(task).abort_handle();
+        let handle = self.runtime.spawn(super::timeline::inherit(task)).abort_handle();
         TaskHandle::new(move || handle.abort())
     }
 

@@ -57,6 +57,7 @@ mod quic;
 mod server;
 mod silence;
 mod tcp;
+mod timed_stream;
 
 #[cfg(test)]
 mod protocol_violation_tests;

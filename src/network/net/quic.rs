@@ -26,9 +26,11 @@ use super::runtime::with_connection_class;
 use super::server::{GOSSIP_BYTES_MAX, SMALL_BYTES_MAX, write_and_finish};
 use super::stream::{StreamWriter, code, oversized_length, pack};
 use super::tcp::{self, BulkTcpEndpoint};
+use super::timed_stream::timed;
 use super::transport::{
     BulkStream, FrameMetadata, Handler, Message, PeerError, ServiceId, Transport,
 };
+use quorate_base::env::timeline::{self, Resource};
 use quorate_base::env::{Clock, Entropy, Monotonic, TaskHandle, Tasks, log, timeout_at};
 use quorate_base::types::{ByteCount, NodeId};
 
@@ -228,13 +230,15 @@ impl QuicTransport {
             );
             return Err(PeerError::Unreachable { peer, reason });
         }
+        let resource = Resource::Peer(peer, service.0);
+        let _wait = timeline::wait(resource);
         let link = self.link(peer, class_for_permit(permit.as_ref()), deadline).await?;
         let (mut writer, reader) = link.open_stream(deadline).await?;
         let frame = link.frame(FrameKind::Bulk, service, 0, deadline, message);
         let written =
             timeout_at(&*self.manager.clock, deadline, writer.write(&mut pack([frame]))).await;
         match written {
-            Some(Ok(())) => Ok(outbound_stream(&link, writer, reader, permit)),
+            Some(Ok(())) => Ok(timed(outbound_stream(&link, writer, reader, permit), resource)),
             Some(Err(error)) => Err(link.lost(&error.to_string())),
             None => Err(PeerError::TimedOut { peer }),
         }
@@ -255,6 +259,7 @@ impl Transport for QuicTransport {
         deadline: Monotonic,
     ) -> Result<Message, PeerError> {
         let started = self.manager.clock.monotonic();
+        let _wait = timeline::wait(Resource::Peer(peer, service.0));
         let result = self.call_once(peer, service, request, deadline).await;
         metrics::record_call(service, &result, self.manager.clock.monotonic().since(started));
         result

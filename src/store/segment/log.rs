@@ -26,6 +26,7 @@ use crate::error::StoreError;
 use crate::meta::{Batch, MetaStore};
 use crate::metrics::SEGMENT_LATENCY;
 use quorate_base::codec::Crc32c;
+use quorate_base::env::timeline::{self, Resource};
 use quorate_base::env::{TaskHandle, Tasks, blocking, log};
 use quorate_base::types::{DiskId, ExtentId};
 
@@ -207,6 +208,7 @@ impl SegmentLog {
     ) -> Result<(), StoreError> {
         let key = FragmentKey { extent, fragment };
         check_chunk(key, chunk, crc, &payload)?;
+        let _wait = timeline::wait(Resource::DiskWrite(self.disk()));
         let permit = self.inner.queue_capacity(payload.len()).await?;
         let action = Action::Chunk { number: chunk, crc, payload };
         self.inner.write_queue.send(Work::Extent(key, self.source, action), Some(permit))
@@ -228,6 +230,7 @@ impl SegmentLog {
     ) -> Result<(), StoreError> {
         let key = FragmentKey { extent, fragment };
         check_seal(key, chunks, &record)?;
+        let _wait = timeline::wait(Resource::DiskWrite(self.disk()));
         let permit = self.inner.queue_capacity(record.len()).await?;
         let (reply, receiver) = oneshot::channel();
         let action = Action::Seal { chunks, record, reply };
@@ -252,6 +255,7 @@ impl SegmentLog {
             check_chunk(key, number, *crc, payload)?;
         }
         let bytes = chunks.iter().map(|(_, payload)| payload.len() + HEADER_BYTES).sum::<usize>();
+        let _wait = timeline::wait(Resource::DiskWrite(self.disk()));
         let permit = self.inner.queue_capacity(bytes + record.len()).await?;
         let (reply, receiver) = oneshot::channel();
         let action = Action::Whole { chunks, record, reply };

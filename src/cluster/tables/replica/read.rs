@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use quorate_base::env::blocking;
 use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::timeline::{self, Resource};
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Cached, Family, RowUpdate, StoreError};
 
@@ -59,6 +60,7 @@ impl Replica {
             }
         }
         let (replica, row) = (Arc::clone(self), row.clone());
+        let _wait = timeline::wait(Resource::MetadataRead);
         let read = blocking(&self.context.tasks, move || replica.read(&row, partition, want)).await;
         read.unwrap_or_else(|| Err(StoreError::Stopping.into()))
     }
@@ -176,6 +178,7 @@ impl Replica {
     ) -> Result<Vec<SliceRows>, ReplicationError> {
         let rows = self.rows.clone();
         let schema = Arc::clone(self.schema(scan.table)?);
+        let _wait = timeline::wait(Resource::MetadataRead);
         blocking(&self.context.tasks, move || {
             scan.slices
                 .iter()

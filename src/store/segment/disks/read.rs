@@ -16,6 +16,7 @@ use crate::segment::{
     CachedExtent, CheckedChunk, FragmentKey, SealedExtent, SegmentLog, StoredExtent,
     UnregisteredExtent, VerifiedExtent,
 };
+use quorate_base::env::timeline::{self, Resource};
 use quorate_base::types::{DiskId, ExtentId};
 
 /// Maximum number of times that a read follows an extent to another disk.
@@ -107,10 +108,11 @@ impl Disks {
             DiskTopology::Multiple(shared_index) => shared_index.find_disk(key)?,
         };
         let Some(disk) = disk else { return Ok(None) };
+        let wait = timeline::wait(Resource::DiskRead(disk));
         let permit = self.acquire_read_permit(disk).await?;
         let guard = begin(disk);
         let work = move |disks: &Self| {
-            let _permit = permit;
+            let _held = (permit, wait);
             let chunks = match &disks.inner.topology {
                 DiskTopology::Single(_) => read(disks, disk),
                 DiskTopology::Multiple(index) => {
@@ -224,8 +226,15 @@ impl Disks {
         log.flatten().ok_or_else(|| self.offline_error(disk))
     }
 
+    /// Returns the directory of a disk, without accessing that disk.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn path_of_disk(&self, disk: DiskId) -> Option<String> {
+        self.with_slot(disk, |slot| slot.entry.directory.clone())
+    }
+
     fn offline_error(&self, disk: DiskId) -> StoreError {
-        let directory = self.with_slot(disk, |slot| slot.entry.directory.clone());
+        let directory = self.path_of_disk(disk);
         let path = directory.unwrap_or_else(|| format!("disk {disk}")).into();
         StoreError::Damaged { path, reason: "the disk is offline".to_owned() }
     }
