@@ -8,6 +8,7 @@
 //! 3. A deny in a policy of the user, its groups or the role wins, and then an allow.
 
 mod decision;
+mod explanation;
 mod minio_facts;
 
 use std::fmt;
@@ -73,6 +74,8 @@ pub struct Principal {
     pub(super) session: Option<Arc<Session>>,
     pub(super) policies: Vec<IdentityPolicy>,
     pub(super) boundaries: Vec<IdentityPolicy>,
+    /// The identities from which `policies` were taken, which have the names of those policies.
+    pub(super) identities: Option<Arc<Account>>,
 }
 
 impl fmt::Debug for Principal {
@@ -93,6 +96,7 @@ impl From<Arc<Credential>> for Principal {
             session: None,
             policies,
             boundaries,
+            identities: None,
         }
     }
 }

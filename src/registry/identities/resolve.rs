@@ -112,6 +112,7 @@ impl RegistryCache {
             principal.policies = account.effective_policies(user);
             principal.subject = Subject::User(Arc::clone(user));
         }
+        principal.identities = Some(account);
         Ok(principal)
     }
 
@@ -182,7 +183,16 @@ impl RegistryCache {
             }
         };
         let (revision, session) = (account.revision, Some(session));
-        Ok(Principal { root, revision, subject, key: None, session, policies, boundaries })
+        Ok(Principal {
+            root,
+            revision,
+            subject,
+            key: None,
+            session,
+            policies,
+            boundaries,
+            identities: Some(account),
+        })
     }
 }
 

@@ -125,11 +125,11 @@ impl Principal {
     }
 
     /// Returns the boundaries other than the policy of the key.
-    fn session_policies(&self) -> &[IdentityPolicy] {
+    pub(super) fn session_policies(&self) -> &[IdentityPolicy] {
         self.session.as_ref().map(|session| session.boundaries.as_slice()).unwrap_or_default()
     }
 
-    fn is_within_boundaries(&self, query: &PolicyQuery<'_>, name: &str) -> bool {
+    pub(super) fn is_within_boundaries(&self, query: &PolicyQuery<'_>, name: &str) -> bool {
         let allows =
             |policy: &IdentityPolicy| self.evaluate(policy, query, name) == PolicyDecision::Allowed;
         let passes_as_minio =
@@ -165,7 +165,7 @@ impl Principal {
         first.is_some_and(|earlier| !matches!(earlier.2, StoredSubject::Role { .. }))
     }
 
-    fn evaluate(
+    pub(super) fn evaluate(
         &self,
         policy: &IdentityPolicy,
         query: &PolicyQuery<'_>,

@@ -13,6 +13,7 @@
 mod actions;
 mod condition;
 mod condition_key;
+mod denial;
 mod identity;
 mod json;
 mod minio_actions;
