@@ -16,6 +16,7 @@
 //! 6. In a bucket with subscriptions, a write and its outbox entry are decided together.
 
 mod body;
+mod bucket_metrics;
 mod change_recorder;
 mod change_stamper;
 mod checksum;
@@ -75,6 +76,7 @@ mod write_context;
 mod write_hook;
 
 pub use body::{BodyError, BodyMd5, BodySource, VerifiedBody, is_small_body};
+pub use bucket_metrics::{BucketTraffic, CountedBucket, export_bucket_usage};
 pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
 pub use class_media::ClassMedia;
 pub use classes::{ClassFault, ClassSettings, RedundancyScheme, StorageClasses};

@@ -29,6 +29,7 @@ use quorate_cluster::membership::facts;
 use quorate_registry::settings::{Quota, StorageAmount, Usage};
 use quorate_registry::{BucketRecord, call_peer};
 
+use super::bucket_metrics::CountedBucket;
 use super::error::CatalogError;
 use super::messages::{CatalogReply, CatalogRequest};
 use super::quota_ledger::{QuotaLedger, QuotaReservation, QuotaScope};
@@ -288,6 +289,26 @@ impl Catalog {
     #[doc(hidden)]
     pub async fn cluster_counts(&self) -> BucketCounts {
         self.count_buckets(&self.registry.buckets(), COUNT_AGE_MAX).await
+    }
+
+    /// Returns the usage of each bucket from counts that may be a few seconds old.
+    #[doc(hidden)]
+    pub async fn usage_by_bucket(&self) -> Vec<CountedBucket> {
+        let (buckets, mut shards) = (self.registry.buckets(), BTreeMap::new());
+        for (keys, counted) in self.query_usage(&buckets, COUNT_AGE_MAX).await {
+            let sum = shards.entry(keys.routing()).or_insert(Some(StorageAmount::default()));
+            *sum = sum.zip(counted).map(|(sum, counted)| sum + counted.usage().charged());
+        }
+        let layout = self.coordinator.layout().ok();
+        let mut usage = |bucket: &BucketRecord| -> Option<StorageAmount> {
+            // The segments of a split shard share one entry, which counts only once.
+            let mut amounts: Vec<Option<StorageAmount>> = Vec::new();
+            for segment in segments_of(layout.as_deref()?, bucket) {
+                amounts.extend(shards.remove(&segment.routing));
+            }
+            amounts.into_iter().sum()
+        };
+        buckets.iter().map(|bucket| (Arc::clone(bucket), usage(bucket))).collect()
     }
 
     async fn count_buckets(

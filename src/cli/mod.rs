@@ -6,7 +6,8 @@
 //!    a critical state.
 //! 2. A command writes its result to stdout completely or not at all. Errors, progress and logs go
 //!    to stderr.
-//! 3. `-o json` prints exactly one JSON value, with stable field names.
+//! 3. `-o json` prints exactly one JSON value, with stable field names. `trace` streams its output
+//!    instead, with one value on each line.
 //! 4. An error message names the operation, the object and the command to run next.
 
 mod bench;
@@ -58,6 +59,7 @@ mod status;
 mod stop_check;
 mod table;
 mod target;
+mod trace;
 mod transfers;
 mod upgrade;
 mod value_parsers;
@@ -174,6 +176,10 @@ enum Command {
     Cluster(cluster::ClusterCommand),
     /// Show cluster health and the state of each node (exit code 3 for a warning, 4 if critical)
     Status,
+    /// Follow the requests of all nodes, with the causes of denials and delays
+    Trace(trace::TraceArgs),
+    /// Show the buckets, keys, principals or clients that cause the most load
+    Top(trace::TopArgs),
     /// Show how partitions are distributed across nodes
     Ring,
     /// List, add, remove, replace or rebuild nodes, or put them into maintenance
@@ -309,6 +315,8 @@ async fn dispatch(cli: Cli) -> anyhow::Result<Report> {
             cluster::run(&admin, command, output).await
         }
         Command::Status => status::run(&admin()?, output).await,
+        Command::Trace(args) => trace::run(&admin()?, args, output).await,
+        Command::Top(args) => trace::top(&admin()?, args, output).await,
         Command::Ring => ring::run(&admin()?, output).await,
         Command::Node(command) => node::run(&admin()?, command, output).await,
         Command::Disk(command) => disk::run(&admin()?, command, output).await,

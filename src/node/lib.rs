@@ -51,6 +51,7 @@ mod services;
 mod sites;
 mod sizes;
 mod start;
+mod trace;
 mod upgrade;
 mod usage_exporter;
 mod vault;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
+use quorate_access::audit::trace::{TraceQuery, TraceReport};
 use quorate_admin::minio_admin::{
     ClusterSummary, ClusterView, MinioAdminConfig, MinioAdminFrontend, NodeSummary,
 };
@@ -39,6 +40,13 @@ struct NodeView {
 
 #[async_trait]
 impl ClusterView for NodeView {
+    async fn trace(&self, query: &TraceQuery) -> Result<TraceReport, String> {
+        if self.node.watch_hub.is_closed() {
+            return Err("the node is stopping".to_owned());
+        }
+        self.node.trace(query).await.map_err(|error| error.message)
+    }
+
     async fn summary(&self) -> ClusterSummary {
         let status = self.node.status(self.default_level).await;
         let members = status.nodes.iter().filter(|node| node.member.is_member());

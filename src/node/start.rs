@@ -42,6 +42,7 @@ use super::media::MediaSettings;
 use super::peers::GossipPeerView;
 use super::rpc_dispatcher::RpcDispatcher;
 use super::sizes;
+use super::trace::{TracedHandler, Tracer};
 use super::upgrade::LocalRevision;
 
 /// The default replication factor of a bucket.
@@ -270,6 +271,8 @@ pub struct Node {
     pub watch_hub: WatchHub,
     /// The component that imports buckets, which is set before the listeners open.
     pub(super) importer: OnceLock<Arc<Importer>>,
+    /// The sessions of request traces.
+    pub(super) tracer: Arc<Tracer>,
     /// The background workers.
     pub(super) workers: Workers,
     /// The server of the administrative queries of peers.
@@ -348,6 +351,7 @@ impl Node {
         let node = Arc::new(Self {
             object_monitor: ObjectMonitor::new(catalog.clone(), Arc::clone(membership.gossip())),
             watch_hub: WatchHub::new(coordinator.clone()),
+            tracer: Tracer::new(&environment.clock),
             membership,
             directory: registry,
             catalog,
@@ -371,7 +375,7 @@ impl Node {
         });
         node.warn_if_capacity_exceeds_disks();
         node.refresh_disk_state();
-        transport.serve(Arc::new(node.rpc_dispatcher()));
+        transport.serve(Arc::new(TracedHandler::new(&node, node.rpc_dispatcher())));
         node.publish_and_start_tasks();
         Ok(node)
     }

@@ -1,4 +1,4 @@
-//! The worker that exports the logical and raw bytes of the cluster as metrics.
+//! The worker that exports the size of the cluster and of its buckets as metrics.
 //!
 //! Each node gossips when its rows last changed. The first live member exports the metrics, and adds
 //! up the totals of the buckets again only after such a change, at a bounded rate.
@@ -13,6 +13,7 @@ use prometheus::IntGaugeVec;
 use quorate_base::env::metrics::gauges;
 use quorate_base::env::{Monotonic, NextStep, Step, Worker};
 use quorate_base::types::NodeId;
+use quorate_catalog::{BucketTraffic, CountedBucket, export_bucket_usage};
 use quorate_cluster::membership::{Liveness, facts};
 use quorate_cluster::tables::TableId;
 use quorate_store::FamilyVersion;
@@ -45,6 +46,8 @@ struct UsageExporter {
     versions: Option<(u64, Vec<FamilyVersion>)>,
     /// The logical bytes, and the changes that they include.
     counted: Option<(u64, ChangeTimes)>,
+    /// The buckets of the last count, if this node exports the metrics.
+    buckets: Vec<CountedBucket>,
     next_count: Option<Monotonic>,
 }
 
@@ -70,8 +73,10 @@ impl UsageExporter {
             let usage = node.raw_usage();
             raw = usage.unreported.is_empty().then_some(usage.raw.0);
         } else {
-            self.counted = None;
+            (self.counted, self.buckets) = (None, Vec::new());
         }
+        export_bucket_usage(node.registry(), &self.buckets);
+        BucketTraffic::retain(|name| node.registry().bucket(name).is_some());
         for (kind, bytes) in [("raw", raw), ("logical", self.counted.as_ref().map(|it| it.0))] {
             match bytes {
                 Some(bytes) => set(&CLUSTER_BYTES, &[kind], bytes),
@@ -102,8 +107,12 @@ impl UsageExporter {
         }
         let buckets = u32::try_from(node.registry().buckets().len()).unwrap_or(u32::MAX);
         self.next_count = Some(now + COUNT_PAUSE_MIN.max(COUNT_PAUSE_PER_BUCKET * buckets));
-        let report = node.usage_report().await;
-        self.counted = report.is_counted.then_some((report.logical.0, changes));
+        self.buckets = node.catalog.usage_by_bucket().await;
+        let logical = self
+            .buckets
+            .iter()
+            .try_fold(0_u64, |sum, (_, used)| Some(sum.saturating_add((*used)?.bytes)));
+        self.counted = logical.map(|logical| (logical, changes));
     }
 }
 

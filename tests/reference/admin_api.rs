@@ -14,9 +14,15 @@ use quorate_reference::source::{Source, callee, string_literal};
 
 use crate::admin_api::{AdminError, InputKind, Operation, endpoints, read_only};
 
-/// The plain-text endpoints that need no token: path, operation ID, summary, and the meaning
+/// The plain-text endpoints: path, operation ID, summary, and the meaning
 /// of 200.
-const MONITORING: [(&str, &str, &str, &str); 6] = [
+const MONITORING: [(&str, &str, &str, &str); 7] = [
+    (
+        "/metrics/buckets",
+        "bucketMetrics",
+        "Get the metrics of each bucket",
+        "The metrics in the Prometheus text format.",
+    ),
     (
         "/metrics",
         "metrics",
@@ -150,6 +156,8 @@ fn monitoring_paths() -> Value {
             "responses": { "200": text(success) },
         });
     }
+    paths["/metrics/buckets"]["get"]["security"] =
+        json!([{ "token": [] }, { "readOnlyToken": [] }]);
     for path in ["/health/ready", "/minio/health/ready", "/health/cluster"] {
         paths[path]["get"]["responses"]["503"] =
             text("The check failed. The body gives the reason.");

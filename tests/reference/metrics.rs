@@ -21,6 +21,7 @@ const PREFIX: &str = "quorate_";
 /// not counting `PREFIX`.
 const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("S3 API", &["s3_", "quota_", "lww_"]),
+    ("Buckets", &["bucket_"]),
     ("Static websites", &["website_"]),
     ("Key-value API", &["kv_"]),
     ("IAM and STS APIs", &["iam_"]),
@@ -177,7 +178,8 @@ fn metrics_reference_is_up_to_date() {
     );
     page += &format!(
         "\nEach node serves its own metrics at `/metrics` on the admin port, without authentication. \
-         A metric appears there only after the node first uses it. \
+         The metrics of [buckets](#buckets) are at `/metrics/buckets`, which needs a token. \
+         A metric appears only after the node first uses it. \
          [`config/alerts.yml`](../../config/alerts.yml) contains alert rules.\n\n\
          All histograms have these bucket bounds, in seconds: {}.\n",
         metrics::LATENCY_BUCKETS.map(|bound| bound.to_string()).join(", ")

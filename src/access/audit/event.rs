@@ -12,6 +12,7 @@ use bytes::Bytes;
 use serde::{Serialize, Serializer};
 
 use quorate_base::env::UnixMillis;
+use quorate_base::env::timeline::Timeline;
 use quorate_network::signature::dates;
 
 /// Maximum length in bytes of a value that a client supplied. Every valid key fits, even if it is
@@ -156,6 +157,18 @@ pub struct Event {
     /// Whether the event is discarded.
     #[serde(skip)]
     pub is_omitted: bool,
+    /// The waits of the request, if it is traced. The following fields are set only in that case.
+    #[serde(skip)]
+    pub timeline: Option<Arc<Timeline>>,
+    /// The name of the caller's account, followed by its user or role.
+    #[serde(skip)]
+    pub principal_name: Option<String>,
+    /// The cause of the latest denial or error.
+    #[serde(skip)]
+    pub reason: Option<String>,
+    /// The number of denials that were explained.
+    #[serde(skip)]
+    pub explanations: u8,
 }
 
 fn serialize_time<S: Serializer>(time: &u64, serializer: S) -> Result<S::Ok, S::Error> {

@@ -8,7 +8,7 @@
 //! # Invariants
 //! 1. Every request that reaches a frontend produces exactly one event, even if the client
 //!    disconnects. Only the requests for which a frontend calls [`omit`] produce none.
-//! 2. An event contains no secret. It holds no error message, and only the headers, parameters and
+//! 2. An event contains no secret. A line has no error message, and only the headers, parameters and
 //!    query values that are known to be harmless (`redaction`).
 //! 3. A line is one JSON object without control characters or line separators.
 //! 4. A request never waits for a destination. Each queue is bounded, and a line that does not fit
@@ -26,6 +26,7 @@ mod event;
 mod notes;
 mod recorder;
 mod redaction;
+pub mod trace;
 
 #[cfg(test)]
 mod tests;
@@ -34,7 +35,7 @@ pub use destination::{Destination, Sink, SinkError};
 pub use event::Identity;
 pub use event::{Api, Authentication, DeletedKey, Event, clipped};
 pub use notes::{
-    auth_error, claimed_key, error, federated, issued_key, monitor, note, object, omit, operation,
+    auth_error, claimed_key, error, explain, federated, issued_key, monitor, note, object, omit, operation,
     operator, parameter, principal, resource, via_console,
 };
 pub use recorder::{Observer, Recorder, RecorderConfig, forwarded};

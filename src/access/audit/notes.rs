@@ -10,11 +10,15 @@ use parking_lot::Mutex;
 
 use quorate_network::signature::{AuthCode, AuthError};
 use quorate_registry::Principal;
+use quorate_registry::identities::PrincipalKind;
 
 use super::event::{Api, Event, Identity, clipped};
 
 /// The `type` of a caller that presented the admin token.
 const OPERATOR: &str = "operator";
+
+/// The number of denials that are explained for one request. A bulk deletion can have a thousand.
+const EXPLANATIONS_MAX: u8 = 8;
 
 /// An event that is still being filled in.
 pub(super) type OpenEvent = Arc<Mutex<Event>>;
@@ -59,9 +63,24 @@ pub fn error(code: impl Into<Cow<'static, str>>) {
     note(|event| event.error = Some(code.into()));
 }
 
+/// Records the cause of a denial, which must not contain a secret. `reason` is called only if the
+/// request is traced.
+pub fn explain(reason: impl FnOnce() -> String) {
+    note(|event| {
+        if event.timeline.is_some() && event.explanations < EXPLANATIONS_MAX {
+            event.explanations += 1;
+            event.reason = Some(clipped(&reason()));
+        }
+    });
+}
+
 /// Records the authenticated caller.
 pub fn principal(principal: &Principal) {
     note(|event| {
+        event.principal_name = event.timeline.as_ref().map(|_| match principal.kind() {
+            PrincipalKind::Root => principal.account_name().to_owned(),
+            kind => format!("{}/{}/{}", principal.account_name(), kind.name(), principal.name()),
+        });
         event.identify(Identity {
             kind: principal.kind().name(),
             account: Some(principal.account().0.clone()),

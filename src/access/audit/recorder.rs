@@ -14,6 +14,7 @@ use http::{HeaderMap, Method, Request, Response, StatusCode, Version, header};
 use http_body::{Body as _, Frame, SizeHint};
 use parking_lot::Mutex;
 
+use quorate_base::env::timeline::{self, Resource, Timeline, Wait};
 use quorate_base::env::{Clock, Monotonic, log};
 use quorate_network::http::{Caller, Proxies};
 
@@ -30,6 +31,12 @@ pub trait Observer: Send + Sync + 'static {
     /// Returns whether the observer needs the events of a listener that serves `api`. This method
     /// is called for every request, so it must be cheap.
     fn is_interested(&self, api: Api) -> bool;
+
+    /// Returns a timeline if the next request is to be traced, which implies interest. This method
+    /// must be cheap too.
+    fn timeline(&self) -> Option<Arc<Timeline>> {
+        None
+    }
 
     /// Consumes an event without blocking.
     fn observe(&self, event: &Event);
@@ -70,10 +77,15 @@ impl Recorder {
     where
         F: Future<Output = Response<Body>> + Send + 'static,
     {
-        if self.0.destinations.is_empty() && !self.0.observer.is_interested(api) {
+        let timeline = self.0.observer.timeline();
+        if timeline.is_none()
+            && self.0.destinations.is_empty()
+            && !self.0.observer.is_interested(api)
+        {
             return Either::Left(service(request));
         }
-        let event = Arc::new(Mutex::new(self.open(api, &request)));
+        let event =
+            Arc::new(Mutex::new(Event { timeline: timeline.clone(), ..self.open(api, &request) }));
         let mut recording = Recording {
             recorder: self.clone(),
             event: Arc::clone(&event),
@@ -85,12 +97,12 @@ impl Recorder {
         };
         let request = request.map(|body| match body.is_end_stream() {
             true => body,
-            false => Body::new(CountedBody { body, event: Arc::clone(&event) }),
+            false => Body::new(CountedBody { body, event: Arc::clone(&event), client: None }),
         });
         let response = CURRENT.sync_scope(Arc::clone(&event), || service(request));
         let recorded = async move {
             recording.is_admitted = true;
-            let response = CURRENT.scope(event, response).await;
+            let response = timeline::scope(timeline.as_ref(), CURRENT.scope(event, response)).await;
             recording.attach(response)
         };
         Either::Right(recorded.boxed())
@@ -202,7 +214,7 @@ impl Recording {
         self.is_complete = has_no_body || response.body().is_end_stream();
         let length = headers.get(header::CONTENT_LENGTH);
         self.bytes_expected = length.and_then(|length| length.to_str().ok()?.parse().ok());
-        response.map(|body| Body::new(RecordedBody { body, recording: self }))
+        response.map(|body| Body::new(RecordedBody { body, recording: self, client: None }))
     }
 }
 
@@ -221,6 +233,7 @@ impl Drop for Recording {
         if event.principal.is_none() {
             event.key = event.key.as_deref().map(redact_path);
             event.bucket = event.bucket.as_deref().map(redact_path);
+            event.reason = event.reason.as_deref().map(redact_path);
         }
         event.complete =
             self.is_complete || !self.is_admitted || self.bytes_expected == Some(self.bytes_sent);
@@ -240,6 +253,8 @@ fn data_length(frame: &Frame<Bytes>) -> u64 {
 struct CountedBody {
     body: Body,
     event: OpenEvent,
+    /// The wait of a traced request for the client to send more data.
+    client: Option<Box<Wait>>,
 }
 
 impl http_body::Body for CountedBody {
@@ -247,7 +262,11 @@ impl http_body::Body for CountedBody {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
-        let next = ready!(Pin::new(&mut self.body).poll_frame(context));
+        self.client = None;
+        let Poll::Ready(next) = Pin::new(&mut self.body).poll_frame(context) else {
+            self.client = timeline::wait(Resource::Client);
+            return Poll::Pending;
+        };
         if let Some(Ok(frame)) = &next {
             self.event.lock().bytes_received += data_length(frame);
         }
@@ -266,6 +285,8 @@ impl http_body::Body for CountedBody {
 /// A response body that keeps its recording open.
 struct RecordedBody {
     body: Body,
+    /// The wait of a traced request for the client to accept more data.
+    client: Option<Box<Wait>>,
     recording: Recording,
 }
 
@@ -274,10 +295,14 @@ impl http_body::Body for RecordedBody {
     type Error = axum::Error;
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
-        let Self { body, recording } = self.get_mut();
+        let Self { body, client, recording } = self.get_mut();
+        *client = None;
         // An operation that is still running can note its error while the body is polled.
         let event = Arc::clone(&recording.event);
-        let next = ready!(CURRENT.sync_scope(event, || Pin::new(&mut *body).poll_frame(context)));
+        let timeline = event.lock().timeline.clone();
+        let poll = || CURRENT.sync_scope(event, || Pin::new(&mut *body).poll_frame(context));
+        let next = ready!(timeline::sync_scope(timeline.as_ref(), poll));
+        *client = timeline.map(|timeline| timeline.wait(Resource::Client));
         match &next {
             Some(Ok(frame)) => {
                 recording.bytes_sent += data_length(frame);

@@ -72,7 +72,10 @@ impl Resource {
             let action = format!("iam:{name}");
             match call.principal.allows_iam(&action, arn, &context) {
                 true => Ok(()),
-                false => Err(call.denial(&action, arn)),
+                false => {
+                    audit::explain(|| call.principal.explain_iam(&action, arn, &context));
+                    Err(call.denial(&action, arn))
+                }
             }
         };
         require(name, &arn)?;

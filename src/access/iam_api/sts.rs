@@ -104,6 +104,7 @@ fn own_session<'a>(
 ) -> Result<SessionRequest<'a>, IamError> {
     let arn = call.principal.arn();
     if call.principal.denies_iam(action, &arn, &call.context) {
+        audit::explain(|| call.principal.explain_iam(action, &arn, &call.context));
         return Err(call.denial(action, &arn));
     }
     let request = session_request(call, SessionSubject::Caller(call.principal), default_seconds)?;
@@ -139,6 +140,7 @@ fn role_session(
     let tagging = (!tags.is_empty()).then_some("sts:TagSession");
     for action in ["sts:AssumeRole"].into_iter().chain(tagging) {
         if !call.principal.may_assume(&account, role, action, &context) {
+            audit::explain(|| call.principal.explain_role(&account, role, action, &context));
             return Err(call.denial(action, &arn));
         }
     }

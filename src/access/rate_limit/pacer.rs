@@ -14,6 +14,8 @@ use http_body::{Frame, SizeHint};
 
 use quorate_network::http::Slot;
 
+use quorate_base::env::timeline::{self, Resource, Wait};
+
 use super::limiter::{Limit, Shared, Tenant};
 use super::metrics;
 
@@ -35,6 +37,7 @@ struct Reservation {
     bytes: u64,
     limits: Vec<Limit>,
     wait: BoxFuture<'static, ()>,
+    _traced: Option<Box<Wait>>,
 }
 
 /// The pacing state of one transfer. It holds the transfer's slots until it is dropped.
@@ -104,7 +107,12 @@ impl Pacer {
                 let pieces = limits.iter().map(|limit| (limit.rate / PIECES_PER_SECOND).max(1));
                 let bytes = pieces.fold(wanted, u64::min);
                 let Some(wait) = self.reserve(&limits, bytes) else { return Poll::Ready(bytes) };
-                Reservation { bytes, limits, wait: self.shared.clock.sleep(wait) }
+                Reservation {
+                    bytes,
+                    limits,
+                    wait: self.shared.clock.sleep(wait),
+                    _traced: timeline::wait(Resource::RateLimit),
+                }
             }
         };
         let polled = reservation.wait.as_mut().poll(context).map(|()| reservation.bytes);

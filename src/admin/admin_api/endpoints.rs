@@ -9,6 +9,7 @@ use std::marker::PhantomData;
 
 use http::{Method, StatusCode};
 
+use quorate_access::audit::trace::{TraceQuery, TraceReport};
 use quorate_registry::ExportFile;
 use quorate_registry::settings::RateLimitsChange;
 use quorate_sync::bucket_import::{CancelReport, ImportStatus};
@@ -99,6 +100,9 @@ endpoints! {
         PARTITIONS: GET "/v1/ring/partitions", () => OK PartitionMap;
         /// Get the requests, errors, latency and bytes of the last hour.
         TRAFFIC: GET "/v1/traffic", () => OK TrafficReport;
+        /// Poll a trace of the requests of all nodes. The first poll starts the session, and each
+        /// later poll returns or counts the requests that have ended since the previous one.
+        TRACE: POST "/v1/trace", Body<TraceQuery> => OK TraceReport;
         /// List the background workers of this node.
         WORKERS: GET "/v1/workers", () => OK WorkersReport;
         /// Get the release of each member, and whether the cluster can be rolled back.

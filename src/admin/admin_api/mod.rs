@@ -3,7 +3,7 @@
 //! # Invariants
 //! 1. Every request under `/v1` requires the admin token, which is compared in constant time. The
 //!    read-only token is accepted only for the endpoints that `read_only` lists.
-//! 2. The metrics and health endpoints require no token and reveal no secret, bucket or key.
+//! 2. `/metrics` and the health endpoints require no token and reveal no secret, bucket or key.
 //! 3. Every error body is `{code, message, next}`: a stable code, a description of the failure, and
 //!    the remedy.
 //! 4. The types in this module and the reports of [`topology`](quorate_topology) define the API. The
@@ -91,6 +91,7 @@ pub use object_health::{
     BucketLoss, ListedObject, LossAction, LossReport, ObjectCounts, ObjectList, ObjectListQuery,
     ObjectPart, SkippedShard,
 };
+pub use quorate_access::audit::trace;
 pub use ranges::{
     BucketDetails, BucketOverview, BucketPart, BucketRedundancy, BucketReport, PartitionMap,
     RangeInfo, Survival, Tolerance,

@@ -100,6 +100,7 @@ fn assemble(
     let authenticated = handlers::routes()
         .router
         .merge(own)
+        .route("/metrics/buckets", get(export_bucket_metrics))
         .fallback(unknown_path)
         .method_not_allowed_fallback(unknown_path)
         .layer(from_fn_with_state(token, require_token));
@@ -148,8 +149,17 @@ async fn unknown_path(request: Request) -> AdminError {
 }
 
 async fn export_metrics() -> Response {
+    exposition(metrics::exposition())
+}
+
+async fn export_bucket_metrics() -> Response {
+    audit::omit();
+    exposition(metrics::tenant::exposition())
+}
+
+fn exposition(text: String) -> Response {
     let content_type = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-    ([(header::CONTENT_TYPE, content_type)], metrics::exposition()).into_response()
+    ([(header::CONTENT_TYPE, content_type)], text).into_response()
 }
 
 async fn ready(State(control): Control) -> Response {

@@ -97,6 +97,7 @@ const ASSETS: &[Asset] = assets![
     "targets.js",
     "temporary-credentials.js",
     "upgrade.js",
+    "top.js",
     "upload.js",
     "uploads.js",
     "users.js",

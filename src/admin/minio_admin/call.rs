@@ -46,13 +46,19 @@ impl Call<'_> {
         let is_self_service = self.own_user().is_some() && self.operation.is_self_service();
         let is_possible = |action: &&str| {
             let action = format!("iam:{action}");
-            let decision = self.principal.decide(&PolicyQuery {
+            let query = PolicyQuery {
                 requester: self.principal.requester(),
                 action: &action,
                 resource: None,
                 facts: &UnknownValues,
                 stage: EvaluationStage::Early,
-            });
+            };
+            let decision = self.principal.decide(&query);
+            if decision == PolicyDecision::Denied
+                || (decision == PolicyDecision::Silent && !is_self_service)
+            {
+                audit::explain(|| self.principal.explain(&query, None));
+            }
             decision == PolicyDecision::Allowed
                 || (is_self_service && decision == PolicyDecision::Silent)
         };
@@ -90,7 +96,12 @@ impl Call<'_> {
     fn require_in(&self, context: &CallContext, action: &str, arn: &str) -> Result<(), ApiError> {
         match self.principal.allows_iam(&format!("iam:{action}"), arn, context) {
             true => Ok(()),
-            false => Err(self.denied(action, arn)),
+            false => {
+                audit::explain(|| {
+                    self.principal.explain_iam(&format!("iam:{action}"), arn, context)
+                });
+                Err(self.denied(action, arn))
+            }
         }
     }
 

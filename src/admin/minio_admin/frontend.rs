@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use quorate_access::audit::{self, Api};
 use quorate_base::env::{Clock, Entropy, Tasks, deadline_in, timeout_at};
 use quorate_catalog::Catalog;
-use quorate_network::http::Caller as Peer;
 use quorate_network::http::admission::PermitPool;
+use quorate_network::http::{Caller as Peer, LongLived};
 use quorate_network::signature::{
     Authenticated, Authenticator, Payload, RequestParts, bucket_of_host, dates,
 };
@@ -26,7 +26,7 @@ use super::error::{ApiError, Code};
 use super::info::{self, ClusterView};
 use super::operation::{Handler, Operation, PATH_PREFIX};
 use super::policies::Direction;
-use super::{access_keys, buckets, groups, metrics, policies, users};
+use super::{access_keys, buckets, groups, metrics, policies, trace, users};
 
 /// Maximum size of a request body, in bytes.
 const BODY_BYTES_MAX: usize = 256 << 10;
@@ -133,6 +133,8 @@ impl MinioAdminFrontend {
             body: Vec::new(),
         };
         call.admit()?;
+        // The denial of an alternative action does not explain a later error.
+        audit::note(|event| event.reason = None);
         let _permit = self.requests.try_acquire(principal.account().clone(), 1).map_err(|_| {
             ApiError::new(
                 Code::SlowDown,
@@ -140,6 +142,13 @@ impl MinioAdminFrontend {
             )
         })?;
         call.body = self.read_body(body, body_hash).await?;
+        if operation.handler == Handler::Trace {
+            let mut response = response(StatusCode::OK, "text/event-stream", Vec::new());
+            *response.body_mut() = Box::pin(trace::start(&call, &self.config)).await?;
+            response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
+            response.extensions_mut().insert(LongLived);
+            return Ok(response);
+        }
         let (encrypted, secret) = (operation.encrypted, principal.secret_access_key());
         let ticket = (encrypted.request() || encrypted.response())
             .then(|| self.cipher.join(principal.account()))
@@ -234,6 +243,8 @@ impl MinioAdminFrontend {
             Handler::DataUsage => buckets::usage(call, &self.catalog, now).await.map(Some),
             Handler::GetQuota => buckets::quota(call).map(Some),
             Handler::SetQuota => buckets::set_quota(call).await.map(empty),
+            // The response is a stream instead of a document.
+            Handler::Trace => Ok(None),
             Handler::ClusterInfo => {
                 if *call.principal.account() != Registry::root_account() {
                     let message = "Access Denied: only the account of the cluster's root credential \

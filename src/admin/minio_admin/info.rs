@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use serde_json::{Value, json};
 
+use quorate_access::audit::trace::{TraceQuery, TraceReport};
 use quorate_catalog::Catalog;
 use quorate_registry::settings::StorageAmount;
 
@@ -13,6 +14,9 @@ use super::buckets::count_objects;
 pub trait ClusterView: Send + Sync + 'static {
     /// Returns the cluster as this node sees it.
     async fn summary(&self) -> ClusterSummary;
+
+    /// Polls a trace session on all members. The error is a message for the client.
+    async fn trace(&self, query: &TraceQuery) -> Result<TraceReport, String>;
 }
 
 /// The state of the cluster.

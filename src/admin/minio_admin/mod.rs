@@ -17,6 +17,7 @@
 //! 4. The body is read and decrypted only after the caller's policies were found to allow the
 //!    operation on some resource. The actual resource is authorized within the atomic change.
 //! 5. A request is applied completely or not at all.
+//! 6. A trace shows all accounts, so it needs an unrestricted root key of the root account.
 
 mod access_keys;
 mod buckets;
@@ -32,6 +33,7 @@ mod metrics;
 mod operation;
 mod policies;
 mod policy_documents;
+mod trace;
 mod users;
 
 pub use error::ApiError;

@@ -11,7 +11,8 @@ use super::error::{ApiError, Code};
 pub(super) const PATH_PREFIX: &str = "/minio/admin/";
 
 const UNSUPPORTED: &str = "This server is Quorate, which supports only 'mc admin user', 'group', \
-    'policy', 'accesskey' and 'info', and 'mc quota'. Use the 'quorate' command for other tasks, \
+    'policy', 'accesskey', 'info' and 'trace', and 'mc quota'. \
+    Use the 'quorate' command for other tasks, \
     for example 'quorate status' to inspect the cluster.";
 
 /// The handler of an operation.
@@ -41,6 +42,7 @@ pub(super) enum Handler {
     ListKeysOfUsers,
     DeleteKey,
     ClusterInfo,
+    Trace,
     DataUsage,
     GetQuota,
     SetQuota,
@@ -125,6 +127,7 @@ operations! {
         ["ListAccessKeys"];
     DELETE "delete-service-account" DeleteKey ["accessKey"] Neither ["DeleteAccessKey"];
     GET "info" ClusterInfo ["metrics", "no-cache"] Neither ["GetAccountSummary"];
+    GET "trace" Trace [] Neither ["GetAccountSummary"];
     GET "datausageinfo" DataUsage ["capacity"] Neither ["GetDataUsage"];
     GET "get-bucket-quota" GetQuota ["bucket"] Neither ["GetBucketQuota"];
     PUT "set-bucket-quota" SetQuota ["bucket"] Neither ["SetBucketQuota"];
@@ -148,6 +151,8 @@ impl Operation {
         let mut given = request.query.pairs.iter().map(|(parameter, _)| parameter.as_str());
         match given.find(|parameter| !operation.parameters.contains(parameter)) {
             None => Ok(operation),
+            // Each release of `mc` adds parameters that select further types of internal calls.
+            Some(_) if operation.handler == Handler::Trace => Ok(operation),
             Some(other) => {
                 Err(ApiError::invalid(format!("{name} does not support the parameter {other:?}")))
             }

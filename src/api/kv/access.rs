@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use quorate_access::audit;
 use quorate_catalog::CatalogError;
 use quorate_network::signature::RequestParts;
 use quorate_registry::identities::CallContext;
@@ -91,6 +92,7 @@ pub(super) fn require(
     if caller.has_all_rights() || caller.allows_iam(action, &resource, call) {
         return Ok(());
     }
+    audit::explain(|| caller.explain_iam(action, &resource, call));
     let caller = caller.arn();
     let message =
         format!("access denied: the policies of {caller} do not allow {action} on {resource}");

@@ -16,7 +16,7 @@ use quorate_access::audit::{self, Api};
 use quorate_access::rate_limit::{Footprint, RateLimiter, Tenants, is_throttled};
 use quorate_base::env::log::{self, Instrument as _};
 use quorate_base::env::{Clock, Entropy, deadline_in, timeout_at};
-use quorate_catalog::{Catalog, CatalogError, KV_VALUE_MAX, KvChange, KvTags};
+use quorate_catalog::{BucketTraffic, Catalog, CatalogError, KV_VALUE_MAX, KvChange, KvTags};
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_network::http::admission::Permit;
 use quorate_network::http::{Caller, Limits};
@@ -163,8 +163,9 @@ impl KvFrontend {
         let id = self.new_request_id();
         let span = log::debug_span!("kv", request_id = %id);
         let (started, method) = (self.shared.clock.monotonic(), parts.method.clone());
+        let mut traffic = None;
         // Each kind of request has a future of its own size, so a waiting read holds little memory.
-        let (name, operation) = match span.in_scope(|| self.admit(parts)) {
+        let (name, operation) = match span.in_scope(|| self.admit(parts, &mut traffic)) {
             Ok(Admitted::InBucket(request)) if request.request_parts.query.has("wait") => {
                 ("wait", self.wait(request).boxed())
             }
@@ -190,12 +191,22 @@ impl KvFrontend {
         // Without this header, caches may store the response, and browsers store a 300 response
         // indefinitely.
         response::set_header(&mut reply, "cache-control", "no-store");
-        record_metrics(name, &reply, self.shared.clock.monotonic().since(started));
+        record_metrics(
+            name,
+            traffic.as_deref(),
+            &reply,
+            self.shared.clock.monotonic().since(started),
+        );
         self.limiter.delay_rejection(reply)
     }
 
     /// Runs all checks that must pass before the body is polled.
-    fn admit(&self, parts: http::request::Parts) -> Result<Admitted, KvError> {
+    /// Sets `traffic` if the request names an existing bucket.
+    fn admit(
+        &self,
+        parts: http::request::Parts,
+        traffic: &mut Option<Arc<BucketTraffic>>,
+    ) -> Result<Admitted, KvError> {
         let (shared, caller) = (&self.shared, parts.extensions.get::<Caller>().copied());
         let registry = shared.catalog.registry();
         let is_bucket = |name: &str| registry.bucket(name).is_some();
@@ -205,6 +216,7 @@ impl KvFrontend {
         let route = route(&request_parts.method, &request_parts.path)?;
         audit::operation(Api::Kv, route.operation.name());
         audit::object(&route.bucket, &route.key);
+        *traffic = registry.bucket(&route.bucket).map(|bucket| BucketTraffic::of(&bucket));
         if route.operation == Operation::Document {
             return Ok(Admitted::Document);
         }
@@ -383,6 +395,7 @@ impl KvFrontend {
         }
         let permit = self.shared.admission.admit_value(call.principal.account())?;
         let bytes = self.body(request, body, (max_len, too_large)).await?;
+        BucketTraffic::of(&request.bucket).received.inc_by(bytes.len() as u64);
         if length.is_none() {
             pace_write(call.limiter, call.tenants(), bytes.len() as u64, Footprint::Buffer).await?;
         }
@@ -458,11 +471,20 @@ fn without_body(reply: Response<Body>) -> Response<Body> {
     reply
 }
 
-fn record_metrics(operation: &'static str, reply: &Response<Body>, time: Duration) {
+fn record_metrics(
+    operation: &'static str,
+    traffic: Option<&BucketTraffic>,
+    reply: &Response<Body>,
+    time: Duration,
+) {
     let status = reply.status();
     let is_limited = status.is_server_error() && is_throttled(reply);
     let class = if is_limited { "throttled" } else { metrics::status_class(status.as_u16()) };
     metrics::REQUESTS.with_label_values(&[operation, class]).inc();
+    if let Some(traffic) = traffic {
+        traffic.count_request(class);
+        traffic.sent.inc_by(http_body::Body::size_hint(reply.body()).lower());
+    }
     metrics::LATENCY.with_label_values(&[operation]).observe(time.as_secs_f64());
     let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     log::debug!(operation, status = status.as_u16(), micros, "request completed");

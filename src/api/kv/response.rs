@@ -6,6 +6,7 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode, header};
 use serde::Serialize;
 
+use quorate_access::audit;
 use quorate_access::rate_limit::RATE_LIMIT_HEADER;
 use quorate_base::causality::{Dot, Stamp};
 use quorate_cluster::tables::{Outcome, ServiceLevel};
@@ -111,7 +112,16 @@ pub(super) struct ErrorDocument<'a> {
 
 /// Converts an error into a response. The response to a HEAD request has no body.
 pub(super) fn error(error: &KvError, method: &Method, request_id: &str) -> KvResponse {
-    quorate_access::audit::error(error.kind.text());
+    audit::error(error.kind.text());
+    audit::note(|event| {
+        // Other messages can quote a header or a value.
+        let is_harmless = matches!(error.message, std::borrow::Cow::Borrowed(_))
+            || (event.principal.is_some()
+                && matches!(error.kind.status().as_u16(), 403 | 500 | 503 | 507));
+        if event.timeline.is_some() && is_harmless {
+            event.reason.get_or_insert_with(|| audit::clipped(&error.message));
+        }
+    });
     let status = error.kind.status();
     let siblings = error.readable.iter().map(SiblingDocument::of).collect();
     let document =

@@ -1,8 +1,10 @@
 //! The details that the S3 frontend adds to the audit event of a request.
 
+use std::borrow::Cow;
+
 use http::Method;
 
-use quorate_access::audit::{self, Api, clipped};
+use quorate_access::audit::{self, Api, Event, clipped};
 
 use super::error::{Code, S3Error};
 use super::form;
@@ -76,8 +78,32 @@ pub(super) fn reply(name: &str, reply: &Reply) {
 /// Notes the code of `error`, and the access key for which a signature was wrong.
 pub(super) fn error(error: &S3Error) {
     audit::error(error.code.text());
+    audit::note(|event| {
+        // The authorizer has already explained a plain denial.
+        if event.timeline.is_some() && error.message.trim_end_matches('.') != "Access Denied" {
+            event.reason = is_harmless(error, event).then(|| clipped(&error.message));
+        }
+    });
     let key = error.details.iter().find(|(name, _)| *name == "AWSAccessKeyId");
     if let Some((_, access_key_id)) = key.filter(|_| error.code == Code::SignatureDoesNotMatch) {
         audit::claimed_key(access_key_id);
+    }
+}
+
+/// Returns whether a trace may show the message of `error`. Other messages can quote a header, a
+/// parameter or a form field, which may be a secret.
+fn is_harmless(error: &S3Error, event: &Event) -> bool {
+    let is_signed = event.principal.is_some() && event.authentication.is_some();
+    matches!(error.message, Cow::Borrowed(_))
+        || matches!(error.status().as_u16(), 500 | 503 | 507)
+        || error.code == Code::QuotaExceeded
+        || (error.code == Code::AccessDenied && is_signed)
+}
+
+impl S3Error {
+    /// Returns a plain `AccessDenied`, whose reason only a trace shows.
+    pub(crate) fn denied(reason: &'static str) -> Self {
+        audit::explain(|| reason.to_owned());
+        Code::AccessDenied.into()
     }
 }

@@ -15,7 +15,7 @@ use quorate_access::rate_limit::{RateLimiter, is_throttled};
 use quorate_base::env::log::{self, Instrument as _};
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Entropy, UnixMillis, deadline_in, timeout_at};
-use quorate_catalog::{Catalog, CatalogError};
+use quorate_catalog::{BucketTraffic, Catalog, CatalogError};
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_network::http::Caller as Peer;
 use quorate_network::signature::{self, Authenticated, Authenticator, Payload};
@@ -215,6 +215,7 @@ impl S3Frontend {
         }
         if let Some(bucket) = self.shared.catalog.registry().bucket(&bucket) {
             cors::add_headers(&bucket.settings.cors, cors_request.as_ref(), &mut reply);
+            BucketTraffic::of(&bucket).count_request(status_class(&reply));
         }
         // Clients discover a bucket's region by sending an unsigned HEAD and reading this header
         // from the 403 response.
@@ -280,16 +281,21 @@ impl S3Frontend {
             BodyKind::Bytes => call.start_upload(expectations.length)?,
             _ => None,
         };
+        let target = call.access.target().ok().filter(|_| operation.body_kind() == BodyKind::Bytes);
+        let traffic = target.map(|permit| BucketTraffic::of(permit.bucket_for_lookup()));
         let clock = self.shared.clock.clone();
         let Some(form) = form else {
             return operation
-                .run(call, UnreadBody { body, payload, declared: expectations, clock, pacer })
+                .run(
+                    call,
+                    UnreadBody { body, payload, declared: expectations, clock, pacer, traffic },
+                )
                 .await;
         };
         let (form_response, body) = form.open(body);
         let put = call.request.clone();
         let result = operation
-            .run(call, UnreadBody { body, payload, declared: expectations, clock, pacer })
+            .run(call, UnreadBody { body, payload, declared: expectations, clock, pacer, traffic })
             .await?;
         Ok(form_response.render(&put, result))
     }
@@ -515,15 +521,18 @@ struct Admitted {
     deferred_charge: Option<DeferredCharge>,
 }
 
-fn record_metrics(operation: &'static str, bucket: &str, reply: &Reply, time: Duration) {
-    let status = reply.status();
-    let class = match status.as_u16() / 100 {
+fn status_class(reply: &Reply) -> &'static str {
+    match reply.status().as_u16() / 100 {
         2 => "2xx",
         3 => "3xx",
         4 => "4xx",
         _ if is_throttled(reply) => "throttled",
         _ => "5xx",
-    };
+    }
+}
+
+fn record_metrics(operation: &'static str, bucket: &str, reply: &Reply, time: Duration) {
+    let (status, class) = (reply.status(), status_class(reply));
     metrics::REQUESTS.with_label_values(&[operation, class]).inc();
     metrics::LATENCY.with_label_values(&[operation]).observe(time.as_secs_f64());
     let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);

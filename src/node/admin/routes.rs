@@ -17,6 +17,14 @@ pub(crate) fn handlers() -> Routes<AdminBackend> {
         .serve(endpoints::FINALIZE_UPGRADE, async |call| {
             call.control.finalize_upgrade(call.input?).await
         })
+        .serve(endpoints::TRACE, async |call| {
+            let report = call.control.node.trace(&call.input?).await?;
+            // The audit log records the start of a trace, but not its further polls.
+            if report.elapsed_ms.is_some() {
+                quorate_access::audit::omit();
+            }
+            Ok(report)
+        })
         .serve(endpoints::USAGE, async |call| Ok(call.control.node.usage_report().await))
         .serve(endpoints::SETTINGS, async |call| Ok(call.control.settings_report().await))
         .serve(endpoints::RELOAD_SETTINGS, async |call| Ok(call.control.reload_cluster().await))

@@ -20,6 +20,7 @@ use super::admin::health::codes::HealthCode;
 use super::admin::status::name_of;
 use super::config::Config;
 use super::start::Node;
+use super::trace::TracedObserver;
 use file::FileSink;
 use webhook::WebhookSink;
 
@@ -77,7 +78,10 @@ impl RequestLogs {
             clock: Arc::clone(&clock),
             proxies: Proxies::new(&config.s3.trusted_proxies),
             destinations: destinations.clone(),
-            observer: Arc::clone(&access_log) as Arc<dyn Observer>,
+            observer: Arc::new(TracedObserver(
+                Arc::clone(&node.tracer),
+                Arc::clone(&access_log) as Arc<dyn Observer>,
+            )),
         });
         Ok(Self { recorder, destinations, access_log, clock })
     }

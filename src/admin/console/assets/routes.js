@@ -3,6 +3,7 @@
 /** By name: the file that shows it, and the entry of the menu that it belongs to. */
 export const PAGES = {
   cluster: { load: () => import('./overview.js'), menu: 'Cluster', isForOperators: true },
+  top: { load: () => import('./top.js'), menu: 'Load', isForOperators: true },
   ring: { load: () => import('./ring.js'), menu: 'Ring', isForOperators: true },
   layout: { load: () => import('./layout.js'), menu: 'Layout', isForOperators: true },
   repair: { load: () => import('./repair.js'), menu: 'Repair', isForOperators: true },
@@ -29,7 +30,7 @@ export const PAGES = {
 /** The sections of the menu, with their pages. The last section takes the pages that no section names. */
 export const SECTIONS = {
   Storage: ['buckets'],
-  Operations: ['cluster', 'ring', 'layout', 'repair', 'integrity', 'disks', 'configuration', 'sites'],
+  Operations: ['cluster', 'top', 'ring', 'layout', 'repair', 'integrity', 'disks', 'configuration', 'sites'],
   Security: ['credentials', 'users', 'encryption'],
   Integrations: [],
 };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::s3::error::S3Error;
 use crate::s3::operation::Operation;
 use crate::s3::request::Request;
+use quorate_access::audit;
 use quorate_registry::settings::Tags;
 use quorate_registry::settings::policy::{
     ConditionContext, ConditionKey, EvaluationStage, LOCATION_KEY, PolicyDecision, PolicyQuery,
@@ -127,7 +128,14 @@ impl AccountPermit {
     }
 
     fn allows(&self, action: &str, bucket: &str, detail: Detail<'_>) -> bool {
-        self.test((action, bucket), detail, |it, query| it.decide(query) == PolicyDecision::Allowed)
+        let is_optional = matches!(detail, Detail::TopLevel);
+        self.test((action, bucket), detail, |principal, query| {
+            let is_allowed = principal.decide(query) == PolicyDecision::Allowed;
+            if !is_allowed && !is_optional {
+                audit::explain(|| principal.explain(query, None));
+            }
+            is_allowed
+        })
     }
 
     /// Describes the request to `test`, unless the caller has all rights of its account.
@@ -135,7 +143,7 @@ impl AccountPermit {
         &self,
         (action, bucket): (&str, &str),
         detail: Detail<'_>,
-        test: fn(&Principal, &PolicyQuery<'_>) -> bool,
+        test: impl FnOnce(&Principal, &PolicyQuery<'_>) -> bool,
     ) -> bool {
         let Some(principal) = self.caller.limited() else { return true };
         let values = ConditionKeyValues {

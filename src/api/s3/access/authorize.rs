@@ -19,6 +19,7 @@ use crate::s3::operation::Operation;
 use crate::s3::ops::lock_headers::{self, HOLD_HEADER, RETENTION_HEADERS};
 use crate::s3::ops::version;
 use crate::s3::request::headers::LEVEL_HEADER;
+use quorate_access::audit;
 use quorate_catalog::{ObjectLock, ObjectSettings, VersionId};
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::Tags;
@@ -153,7 +154,13 @@ impl Permit {
             && self.context.allows(self.action, ObjectState::Absent);
         match !denied && (is_public_page || self.context.reveals_absence(self.action)) {
             true => Code::NoSuchKey.into(),
-            false => self.context.caller.denial(),
+            false if denied => self.context.denial(self.action, ObjectState::Absent),
+            false => {
+                audit::explain(|| {
+                    "the key does not exist, and the caller may not learn that without s3:ListBucket".to_owned()
+                });
+                self.context.caller.denial()
+            }
         }
     }
 
@@ -332,7 +339,9 @@ pub(crate) fn authorize(
     };
     attributes.upload = operation.targets_upload().then_some(UploadState::Unread);
     let (action, pending) = match requirement(operation) {
-        Requirement::Signature if caller.owner().is_none() => return Err(Code::AccessDenied.into()),
+        Requirement::Signature if caller.owner().is_none() => {
+            return Err(S3Error::denied("the request is not signed"));
+        }
         Requirement::Nothing | Requirement::Signature => {
             let account =
                 account_actions::check(|| registry.buckets(), caller, operation, attributes)?;
@@ -437,7 +446,7 @@ fn expected_bucket(
         |id: &str| id == bucket.owner.0 || id == AccountNumber::of(&bucket.owner.0).to_string();
     match expected.is_none_or(is_owner) {
         true => Ok(bucket),
-        false => Err(Code::AccessDenied.into()),
+        false => Err(S3Error::denied("the bucket does not have the expected owner")),
     }
 }
 

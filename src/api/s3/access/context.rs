@@ -22,6 +22,7 @@ use crate::s3::error::S3Error;
 use crate::s3::features::acl;
 use crate::s3::request::Request;
 use crate::s3::request::router::{self, Route};
+use quorate_access::audit;
 use quorate_catalog::{ObjectSettings, VersionId};
 use quorate_registry::identities::PrincipalKind;
 use quorate_registry::settings::GroupGrants;
@@ -360,7 +361,64 @@ impl AccessContext {
     }
 
     pub(super) fn check(&self, action: Action, object: ObjectState<'_>) -> Result<(), S3Error> {
-        if self.allows(action, object) { Ok(()) } else { Err(self.caller.denial()) }
+        if self.allows(action, object) { Ok(()) } else { Err(self.denial(action, object)) }
+    }
+
+    /// Returns the error for a denied action, and explains the denial if the request is traced.
+    pub(super) fn denial(&self, action: Action, object: ObjectState<'_>) -> S3Error {
+        audit::explain(|| self.explain(action, object));
+        self.caller.denial()
+    }
+
+    /// Names the rule that denies an action.
+    fn explain(&self, action: Action, object: ObjectState<'_>) -> String {
+        let (limited, settings) = (self.caller.limited(), &self.bucket.settings);
+        let plain =
+            action.without_version().filter(|_| limited.is_some_and(Principal::has_minio_policies));
+        let is_denied =
+            |action: &Action| self.policy_decision(*action, object) == ResourceDecision::Denied;
+        if let Some(denied) = [action].into_iter().chain(plain).find(is_denied) {
+            return self.evaluate(&self.bucket.owner, denied, object, |query| {
+                query.denied_because(&match self.denying_statement(query) {
+                    Some(statement) => format!("denied by {statement} of the bucket policy"),
+                    None => {
+                        "denied, because this release cannot parse the bucket policy".to_owned()
+                    }
+                })
+            });
+        }
+        if let Some(principal) =
+            limited.filter(|it| self.own_decision(it, action, object) != PolicyDecision::Allowed)
+        {
+            let name = self.minio_action(action);
+            return self.evaluate(principal.account(), action, object, |query| {
+                principal.explain(query, name)
+            });
+        }
+        let cause = if action.manages_policy() {
+            "only the bucket's owner may manage its policy"
+        } else if self.other_owner(object).is_some() {
+            "the object belongs to another account than the bucket, and no ACL allows the action"
+        } else if self.policy_decision(action, object) != ResourceDecision::Silent
+            && settings.blocked().restrict_public_buckets
+        {
+            "the bucket policy is public, and RestrictPublicBuckets is set"
+        } else if self.caller.owner().is_none() {
+            "the request is not signed, and no bucket policy or ACL allows it"
+        } else {
+            "the bucket belongs to another account, and no bucket policy, grant or ACL allows the action"
+        };
+        self.evaluate(&self.bucket.owner, action, object, |query| query.denied_because(cause))
+    }
+
+    fn denying_statement(&self, query: &PolicyQuery<'_>) -> Option<String> {
+        let policy = self.bucket.settings.policy.as_ref()?;
+        policy.denying_statement(query).or_else(|| {
+            let mut former = self.caller.principal()?.former_requesters();
+            former.find_map(|requester| {
+                policy.denying_statement(&PolicyQuery { requester, ..*query })
+            })
+        })
     }
 
     /// Rejects a write that has ACL headers if a policy denies setting an ACL. A caller with policies
@@ -378,7 +436,7 @@ impl AccessContext {
         let may_share = !shares_access(request) || self.caller.limited().is_none_or(is_allowed);
         match may_share && self.policy_decision(action, object) != ResourceDecision::Denied {
             true => Ok(()),
-            false => Err(self.caller.denial()),
+            false => Err(self.denial(action, object)),
         }
     }
 }

@@ -20,7 +20,9 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::metrics;
 use quorate_access::rate_limit::Pacer;
 use quorate_base::env::{Clock, deadline_in, timeout_at};
-use quorate_catalog::{BodyError, BodySource, Checksum, ChecksumAlgorithm, VerifiedBody};
+use quorate_catalog::{
+    BodyError, BodySource, BucketTraffic, Checksum, ChecksumAlgorithm, VerifiedBody,
+};
 use quorate_network::signature::Payload;
 
 /// Maximum time for which a client may send no data.
@@ -54,13 +56,15 @@ pub(crate) struct UnreadBody {
     pub(crate) clock: Arc<dyn Clock>,
     /// The pacer, if a rate limit slows the upload down.
     pub(crate) pacer: Option<Pacer>,
+    /// The counters of the bucket, if the request has one.
+    pub(crate) traffic: Option<Arc<BucketTraffic>>,
 }
 
 impl UnreadBody {
     /// Starts reading the body.
     pub(crate) fn open(self) -> IncomingBody {
         let body = IncomingBody::new(self.body, self.payload, self.declared, self.clock);
-        IncomingBody { pacer: self.pacer, ..body }
+        IncomingBody { pacer: self.pacer, traffic: self.traffic, ..body }
     }
 }
 
@@ -80,6 +84,7 @@ pub(crate) struct IncomingBody {
     waited: Duration,
     /// The pacer of a rate-limited upload. Its pauses do not count as waiting for the client.
     pacer: Option<Pacer>,
+    traffic: Option<Arc<BucketTraffic>>,
 }
 
 impl IncomingBody {
@@ -116,6 +121,7 @@ impl IncomingBody {
             received_bytes,
             waited,
             pacer: None,
+            traffic: None,
         }
     }
 
@@ -185,6 +191,9 @@ impl IncomingBody {
             digests.update(data);
         }
         metrics::BYTES_IN.inc_by(data.len() as u64);
+        if let Some(traffic) = &self.traffic {
+            traffic.received.inc_by(data.len() as u64);
+        }
         if let Some((sha256, _)) = &mut self.sha256 {
             sha256.update(data);
         }
@@ -343,8 +352,15 @@ mod tests {
         let buffers: Vec<_> = wire.chunks(1_000).map(Bytes::copy_from_slice).collect();
         let buffers = stream::iter(buffers.into_iter().map(Ok::<_, std::io::Error>));
         let clock = Arc::new(OsClock::new());
-        UnreadBody { body: Body::from_stream(buffers), payload, declared, clock, pacer: None }
-            .open()
+        UnreadBody {
+            body: Body::from_stream(buffers),
+            payload,
+            declared,
+            clock,
+            pacer: None,
+            traffic: None,
+        }
+        .open()
     }
 
     async fn read(mut body: IncomingBody) -> Result<(Vec<u8>, VerifiedBody), S3Error> {
@@ -479,7 +495,7 @@ mod tests {
             });
             let body = Body::from_stream(buffers);
             let (payload, declared) = (Payload::Unsigned, BodyExpectations::default());
-            let unread = UnreadBody { body, payload, declared, clock, pacer: None };
+            let unread = UnreadBody { body, payload, declared, clock, pacer: None, traffic: None };
             read(unread.open()).await.map(|(bytes, _)| bytes.len()).map_err(|error| error.code)
         };
 

@@ -131,7 +131,9 @@ impl RequestedAcl {
         };
         let blocked = bucket.settings.blocked().block_public_acls;
         match &acl {
-            Some(acl) if blocked && acl.is_public() => Err(Code::AccessDenied.into()),
+            Some(acl) if blocked && acl.is_public() => {
+                Err(S3Error::denied("the ACL is public, and BlockPublicAcls is set"))
+            }
             _ => Ok(acl),
         }
     }

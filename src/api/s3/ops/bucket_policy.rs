@@ -53,7 +53,7 @@ impl PutBucketPolicy {
             .with_owner_ids(&|principal| resolve_principal(principal, bucket, call.registry()));
         let resolved = resolved.map_err(|error| malformed(error.to_string()))?;
         if bucket.settings.blocked().block_public_policy && policy.is_public() {
-            return Err(Code::AccessDenied.into());
+            return Err(S3Error::denied("the policy is public, and BlockPublicPolicy is set"));
         }
         let change = match resolved {
             Some(resolved) => SettingsChange::PolicyAsGiven(resolved, text.to_owned()),

@@ -1,6 +1,7 @@
 //! The GetObject operation, including conditions, ranges, part reads and response header overrides.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use axum::body::Body;
 use futures_util::{StreamExt as _, stream};
@@ -21,7 +22,7 @@ use crate::s3::request::headers::CLASS_HEADER;
 use crate::s3::request::range::{self, RequestedRange};
 use quorate_base::env::log;
 use quorate_base::types::Key;
-use quorate_catalog::{Checksum, DeliveryState, ObjectReader, ObjectRecord};
+use quorate_catalog::{BucketTraffic, Checksum, DeliveryState, ObjectReader, ObjectRecord};
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};
 use super::lock_headers;
@@ -107,7 +108,7 @@ impl GetObject {
         reply::served(&mut reply, reader.served);
         if !range.is_empty() {
             let pacer = call.start_download(range.end - range.start)?;
-            let body = read(&reader, range).await?;
+            let body = read(&reader, range, BucketTraffic::of(permit.bucket_for_lookup())).await?;
             *reply.body_mut() = match pacer {
                 Some(pacer) => pacer.pace(body),
                 None => body,
@@ -263,15 +264,22 @@ fn select_part(record: &ObjectRecord, number: u16) -> Result<Selection, S3Error>
 
 /// Returns the data of `range` as a body. It waits for the first buffer, so that unavailable data
 /// results in an error response instead of a truncated 200.
-async fn read(reader: &ObjectReader, range: Range<u64>) -> Result<Body, S3Error> {
+async fn read(
+    reader: &ObjectReader,
+    range: Range<u64>,
+    traffic: Arc<BucketTraffic>,
+) -> Result<Body, S3Error> {
     let mut bytes = reader.read(range);
     let first = match bytes.next().await {
         Some(first) => Some(first?),
         None => None,
     };
     let first = stream::iter(first.map(Ok));
-    let counted = first.chain(bytes).inspect(|buffer| match buffer {
-        Ok(buffer) => metrics::BYTES_OUT.inc_by(buffer.len() as u64),
+    let counted = first.chain(bytes).inspect(move |buffer| match buffer {
+        Ok(buffer) => {
+            metrics::BYTES_OUT.inc_by(buffer.len() as u64);
+            traffic.sent.inc_by(buffer.len() as u64);
+        }
         Err(error) => log::warn!(%error, "object read failed after the response had started"),
     });
     Ok(Body::from_stream(counted))

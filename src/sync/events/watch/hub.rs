@@ -207,6 +207,13 @@ impl WatchHub {
         subscribers.topics.values().for_each(|topic| topic.close());
     }
 
+    /// Returns whether the node is shutting down, so that other endless responses can end too.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.state.subscribers.lock().is_closed
+    }
+
     /// Serves a peer's request.
     ///
     /// # Errors
