@@ -1,7 +1,7 @@
 # Prometheus alerting rules for Quorate.
 #
 # Scrape /metrics on the admin port of every node; it needs no token. By default, admin.listen accepts connections only
-# from the node's own machine.
+# from the node's own machine. The quota alert also needs /metrics/buckets, which requires a token.
 #
 # A counter is not exported until its first increment. The corruption alert therefore tests the counters' values rather
 # than their rates, and it clears when the node restarts.
@@ -151,11 +151,16 @@ groups:
         for: 5m
         annotations:
           summary: "The '{{ $labels.listener }}' listener rejects {{ $value }} requests per second. Raise limits.requests or add nodes."
+      - alert: QuorateQuotaNearlyReached
+        expr: max without (instance) (quorate_bucket_quota_used_percent) >= 90
+        for: 10m
+        annotations:
+          summary: "The {{ $labels.scope }} {{ $labels.name }} has used {{ $value }}% of its quota. Delete objects, or raise the quota."
       - alert: QuorateTenantThrottled
         expr: sum without (instance) (rate(quorate_rate_limit_rejections_total[5m])) > 1
         for: 15m
         annotations:
-          summary: "A rate limit ({{ $labels.scope }}, {{ $labels.limit }}) rejects {{ $value }} requests per second. Search the logs for 'tenant reached a rate limit' to identify the tenant."
+          summary: "A rate limit ({{ $labels.scope }}, {{ $labels.limit }}) rejects {{ $value }} requests per second. Run 'quorate top --by principal --status 503' to identify the tenant."
       - alert: QuorateIdentityProviderDown
         expr: quorate_oidc_issuer_up == 0 or quorate_ldap_up == 0
         for: 5m

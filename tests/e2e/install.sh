@@ -111,6 +111,7 @@ install_nats() { unpack_debian nats nats-server; }
 install_openldap() { unpack_debian openldap slapd; }
 install_opentofu() { from_conda opentofu bin/tofu opentofu=1 terraform-provider-aws=6; }
 install_powertools() { from_pypi e2e-sdks/powertools 'aws-lambda-powertools[parser]>=3.20,<4'; }
+install_prometheus() { unpack_debian prometheus prometheus; }
 install_proxies() { unpack_debian proxies caddy haproxy nginx; }
 install_qemu() { from_debian qemu-x86_64 qemu-user; }
 install_rabbitmq() { from_conda rabbitmq lib/rabbitmq rabbitmq-server=4.2; }

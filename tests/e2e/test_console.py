@@ -590,6 +590,22 @@ FEATURE_ROUTES = {
 }
 
 
+@pytest.mark.lengthy
+def test_the_load_page_follows_the_requests_of_other_nodes(operator, clients, bucket) -> None:
+    def shows(text: str) -> bool:
+        clients[2].put_object(Bucket=bucket, Key=MARKUP, Body=b"load")
+        return operator.row("Load", text).count() == 1
+
+    until(lambda: bucket in str(clients[2].list_buckets()), 30, lambda: "the bucket is unknown")
+    operator.follow("Load")
+    for grouping, name in {"Bucket": bucket, "Principal": "e2e", "Client": "127.0.0.1", "Key": MARKUP}.items():
+        operator.follow(grouping)
+        until(lambda name=name: shows(name), 30, operator.page.locator("main").inner_text)
+    operator.pictures("load")
+    operator.choose("Sort by", "bytes")
+    operator.sees("quorate top --by key --sort bytes")
+
+
 def rejected_admin_reads(cluster, bucket):
     """Checks every GET route against the OpenAPI document, and returns the routes that report an error."""
     document = json.loads((pathlib.Path(__file__).parents[2] / "docs/openapi-admin.json").read_text())
@@ -889,7 +905,7 @@ def test_pages_have_no_barriers_and_fit_their_width(new_tab, cluster, s3, bucket
     tab.as_operator(cluster.token)
     for page, text in {
         "cluster": "quorate status", "ring": "replicas are in sync", "layout": "Members", "repair": "Background workers", "integrity": "Data loss",
-        "buckets": "bucket list",
+        "buckets": "bucket list", "top": "quorate top",
         "objects": "aws s3 ls", "object": "quorate locate", "settings": "Allowed origins", "credentials": "key list",
         "disks": "All nodes", "encryption": "Usage by bucket", "values": "quorate kv list",
     }.items():

@@ -1,0 +1,17 @@
+/* A preloaded library that delays fdatasync for the files below a directory that contains a file named "slow". */
+#include <stdio.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+int fdatasync(int descriptor) {
+    char link[64], path[4096] = "";
+    snprintf(link, sizeof link, "/proc/self/fd/%d", descriptor);
+    if (readlink(link, path, sizeof path - sizeof "/slow") > 0) {
+        for (char *slash; (slash = strrchr(path, '/')); *slash = 0) {
+            strcpy(slash, "/slow");
+            if (access(path, F_OK) == 0) usleep(400000);
+        }
+    }
+    return syscall(SYS_fdatasync, descriptor);
+}
