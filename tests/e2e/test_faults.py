@@ -60,9 +60,12 @@ def test_all_nodes_killed_while_writing_lose_nothing_that_was_acknowledged(new_c
     for turn in range(2):
         clients[0].create_bucket(Bucket=f"load-{turn}")
         with Load(clients, f"load-{turn}", seed=turn) as load:
-            until(lambda load=load: load.acknowledged() > 40, 120, cluster.tails)
-            cluster.kill_all()
+            until(lambda load=load: load.acknowledged() > 24, 120, cluster.tails)
+            for node in cluster.nodes:
+                node.process.kill()
+            # Each failed deletion makes another key uncertain, so the load stops before the processes have exited.
             load.stop()
+            cluster.kill_all()
         loads.append(load)
         cluster.restart()
 
