@@ -346,7 +346,11 @@ fn pending_change_keeps_the_backup_of_an_object_whose_expiry_rule_was_removed() 
 
         let backup = client.s3("replica", object(Method::GET)).await.unwrap();
         assert_eq!(backup.body, "kept");
-        assert_eq!(backup.header("x-amz-tagging-count"), Some("1"), "the change was not delivered");
+        assert_eq!(
+            backup.header("x-amz-tagging-count").as_deref(),
+            Some("1"),
+            "the change was not delivered"
+        );
     });
 }
 
