@@ -21,7 +21,9 @@ URL = f"https://localhost:{TLS_PORT}"
 def node(new_module_cluster: Callable[..., Cluster], tmp_path_factory: pytest.TempPathFactory) -> Node:
     file = tmp_path_factory.mktemp("admin") / "token"
     file.write_text(READ_ONLY + "\n")
-    return new_module_cluster(1, more_config=f'tls_listen = "127.0.0.1:{TLS_PORT}"\nread_only_token_file = "{file}"').nodes[0]
+    return new_module_cluster(
+        1, more_config=f'tls_listen = "127.0.0.1:{TLS_PORT}"\nread_only_token_file = "{file}"'
+    ).nodes[0]
 
 
 def test_the_cli_verifies_the_certificate_and_a_reload_renews_it(node: Node) -> None:
@@ -74,7 +76,9 @@ def test_the_https_listener_is_live_while_the_node_is_starting(tmp_path: pathlib
         starting.start(wait=None)
 
         def probe_error(kind: str) -> str:
-            return starting.cli("health", "--url", f"https://{address}/health/{kind}", "--admin-insecure", check=False).stderr
+            return starting.cli(
+                "health", "--url", f"https://{address}/health/{kind}", "--admin-insecure", check=False
+            ).stderr
 
         until(lambda: not probe_error("live"), PATIENCE_SECONDS, starting.tail)
         assert "the node is starting" in probe_error("ready")

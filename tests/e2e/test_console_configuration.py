@@ -12,7 +12,9 @@ from test_settings import configure
 pytestmark = pytest.mark.lengthy
 
 
-def test_an_operator_reloads_and_compares_settings(request: pytest.FixtureRequest, new_cluster: Callable[..., Cluster]) -> None:
+def test_an_operator_reloads_and_compares_settings(
+    request: pytest.FixtureRequest, new_cluster: Callable[..., Cluster]
+) -> None:
     first, second = new_cluster(2).nodes
     tab = request.getfixturevalue("new_tab")(first.admin_url).as_operator(first.cluster.token)
     tab.follow("Configuration")

@@ -100,7 +100,9 @@ def test_reloaded_limits_apply_to_new_requests_and_interrupt_none(small_cluster:
     held: list[socket.socket] = []
 
     def start_upload() -> bool:
-        url = urllib.parse.urlsplit(s3.generate_presigned_url("put_object", {"Bucket": "limited", "Key": str(len(held))}))
+        url = urllib.parse.urlsplit(
+            s3.generate_presigned_url("put_object", {"Bucket": "limited", "Key": str(len(held))})
+        )
         connection = stack.enter_context(socket.create_connection(("127.0.0.1", node.s3_port), PATIENCE_SECONDS))
         headers = f"Host: {url.netloc}\r\nContent-Length: 1\r\nExpect: 100-continue"
         with contextlib.suppress(ConnectionError):
@@ -146,7 +148,9 @@ def test_reloaded_repair_settings_reach_the_fetcher_and_self_healing(small_clust
 
 
 @pytest.mark.lengthy
-def test_a_report_has_no_secrets_and_survives_the_loss_of_a_quorum(small_cluster: Clusters, tmp_path: pathlib.Path) -> None:
+def test_a_report_has_no_secrets_and_survives_the_loss_of_a_quorum(
+    small_cluster: Clusters, tmp_path: pathlib.Path
+) -> None:
     closed = f"127.0.0.1:{free_port()}"
     secrets = f"""read_only_token = "hush-0123456789abcdef"
         [vault]\nurl = "http://me:hush@{closed}"\ntoken = "hush"
