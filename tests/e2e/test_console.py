@@ -620,7 +620,8 @@ def rejected_admin_reads(cluster, bucket):
     for path, operation in reads.items():
         query = f"?bucket={bucket}&key=k" * any(it["in"] == "query" for it in operation.get("parameters", []))
         query = "?state=degraded" if path == "/v1/objects" else query
-        answer = ask(cluster.nodes[0], path.format(name=bucket, id=cluster.key[0]) + query, cluster.token)
+        name = "n1" if path.startswith("/v1/nodes/") else bucket
+        answer = ask(cluster.nodes[0], path.format(name=name, id=cluster.key[0]) + query, cluster.token)
 
         assert answer.status < 500, (path, answer.data)
         if answer.status != 200:
