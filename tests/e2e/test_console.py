@@ -822,6 +822,22 @@ def test_a_node_is_added_by_a_plan_and_repair_is_steered(new_tab, new_cluster):
     tab.sees("has verified 1,024", seconds=120)
 
 
+def test_a_zone_in_maintenance_keeps_another_node_from_stopping(new_tab, new_cluster) -> None:
+    cluster = new_cluster()
+    tab = new_tab(cluster.nodes[0].admin_url).as_operator(cluster.token)
+
+    tab.follow("Layout")
+    tab.press("Maintenance", within=tab.row("Members", "n3"))
+    tab.page.get_by_role("dialog").get_by_role("combobox", name="Nodes").select_option("zone")
+    tab.sees("quorate node maintenance --zone zone-3 --for 1h")
+    tab.confirm("Start")
+    tab.press("Check stop", within=tab.row("Members", "n2"))
+    tab.press("Check", within=tab.page.get_by_role("dialog"))
+
+    tab.sees("Not OK to stop n2")
+    tab.sees("NO_METADATA_QUORUM")
+
+
 @pytest.mark.lengthy
 def test_going_back_shows_what_would_be_lost_and_needs_consent(new_tab, new_cluster):
     cluster = new_cluster()
