@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import ssl
 from collections.abc import Callable
 
@@ -51,7 +52,7 @@ def test_the_read_only_token_works_exactly_where_it_is_documented(node: Node, tm
     pool = urllib3.PoolManager(ca_certs=str(node.certificate), headers={"Authorization": f"Bearer {READ_ONLY}"})
     for path, methods in document["paths"].items():
         for method, operation in methods.items():
-            response = pool.request(method.upper(), URL + path.format(name="n1", id="x", account="-"))
+            response = pool.request(method.upper(), URL + re.sub(r"\{\w+}", "n1", path))
             is_allowed = operation.get("security") == [] or {"readOnlyToken": []} in operation.get("security", [])
             assert (response.status not in (401, 403)) == is_allowed, (method, path, response.data)
             for secret in (node.cluster.secret, node.cluster.token, node.cluster.key[1]):

@@ -84,7 +84,7 @@ def test_a_tls_secret_moves_the_admin_port_and_its_probes_to_https() -> None:
     assert variables["QUORATE_ADMIN__TLS_LISTEN"] == ":9001" and variables["QUORATE_ADMIN__LISTEN"].startswith("127.")
     assert variables["QUORATE_S3__TLS_CERT"] == container["volumeMounts"][-1]["mountPath"] + "/tls.crt"
     assert pod["volumes"] == [{"name": container["volumeMounts"][-1]["name"], "secret": {"secretName": "certificate"}}]
-    assert {container[f"{kind}Probe"]["httpGet"]["scheme"] for kind in ("startup", "readiness", "liveness")} == {"HTTPS"}
+    assert {container[f"{it}Probe"]["httpGet"]["scheme"] for it in ("startup", "readiness", "liveness")} == {"HTTPS"}
 
 
 def test_extra_volumes_and_variables_reach_the_pod():
