@@ -322,36 +322,48 @@ fn resync_keeps_an_expired_object_in_a_plain_backup() {
     });
 }
 
-#[test]
-fn pending_change_keeps_the_backup_of_an_object_whose_expiry_rule_was_removed() {
-    with_sites(&["east"], PlacementMode::Follow, async |sites, all| {
+/// Tags an object at the last site and lets it expire. The tags reach the backup only after the
+/// lifecycle rule has been removed.
+fn assert_tagging_keeps_expired_backup(names: &[&'static str]) {
+    with_sites(names, PlacementMode::Active, async |sites, all| {
+        let last = all.last().unwrap();
         configure(&all[0], "versioning", VERSIONED).await;
         back_up(&all[0]).await;
-        put(&all[0], "kept").await;
+        let version = put(&all[0], "kept").await;
         sites.sleep(5).await;
-        sites.0.internet.cut("east", "east");
+        sites.0.internet.block_path(last.name, "/replica/key");
         let tags = "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>";
-        send(&all[0], object(Method::PUT).query("tagging", "").bytes(tags.to_owned())).await;
+        let tagging = || object(Method::PUT).query("tagging", "").bytes(tags.to_owned());
+        // Only the expiry of another site can overtake a pending change.
+        if all.len() > 1 {
+            send(last, tagging()).await;
+        }
         set_lifecycle(&all[0], "<Expiration><Days>1</Days></Expiration>").await;
         sites.sleep(15).await;
         send(&all[0], S3Request::bucket(Method::DELETE).query("lifecycle", "")).await;
-        let client = all[0].client(0);
-        assert_eq!(
-            client.s3(BUCKET, object(Method::GET)).await.unwrap().status,
-            StatusCode::NOT_FOUND
-        );
+        let expired = last.client(0).s3(BUCKET, object(Method::GET)).await.unwrap();
+        assert_eq!(expired.status, StatusCode::NOT_FOUND);
+        if all.len() == 1 {
+            send(last, tagging().query("versionId", version.as_str())).await;
+        }
 
         sites.heal().await;
         sites.sleep(60).await;
 
-        let backup = client.s3("replica", object(Method::GET)).await.unwrap();
+        let backup = all[0].client(0).s3("replica", object(Method::GET)).await.unwrap();
         assert_eq!(backup.body, "kept");
-        assert_eq!(
-            backup.header("x-amz-tagging-count").as_deref(),
-            Some("1"),
-            "the change was not delivered"
-        );
+        assert_eq!(backup.header("x-amz-tagging-count").as_deref(), Some("1"));
     });
+}
+
+#[test]
+fn tagging_an_expired_version_keeps_its_backup_after_the_rule_was_removed() {
+    assert_tagging_keeps_expired_backup(&["east"]);
+}
+
+#[test]
+fn pending_change_keeps_a_backup_that_another_site_expired_with_a_removed_rule() {
+    assert_tagging_keeps_expired_backup(&["east", "west"]);
 }
 
 #[test]
