@@ -186,28 +186,28 @@ fn zone_that_was_cut_off_must_be_repaired_before_another_zone_stops() {
 fn replicas_that_cannot_vote_are_named_in_errors_and_counted_in_the_status() {
     simulate(Box::pin(async {
         let mut harness = Harness::new(5, Level::Strong).await;
-        let wiped = ids(&[2, 4, 6]);
-        wiped.iter().for_each(|node| harness.cluster.wipe(*node).unwrap());
-        wiped.iter().for_each(|node| harness.cluster.start(*node));
-        let (mut errors, mut saw_missing_voters) = (Vec::new(), false);
-        for _ in 0..40 {
-            harness.sleep(500).await;
-            let status = harness.node(1).status(Level::Strong).await;
-            let failing = status.without_quorum.strong.partitions.len();
-            let summary = &status.health.summary;
-            println!("{:?} {summary}", harness.cluster.world().time().elapsed());
-            assert!(summary.contains(&format!(" {}/16 partitions readable", 16 - failing)));
-            saw_missing_voters |= failing > status.without_quorum.writes.partitions.len();
+        // A rebuilt node regains its vote only once it reaches every member.
+        for [neighbor, wiped] in [ZONES[1], ZONES[2]].map(|zone| zone.map(World::node_id)) {
+            harness.cluster.wipe(wiped).unwrap();
+            harness.cluster.world().network().cut(wiped, neighbor);
+            harness.cluster.start(wiped);
+        }
+        harness.sleep(60_000).await;
+
+        let status = harness.node(1).status(Level::Strong).await;
+        let failing = status.without_quorum.strong.partitions.len();
+        assert!(failing > status.without_quorum.writes.partitions.len(), "{:#?}", status.health);
+        assert!(
+            status.health.summary.contains(&format!(" {}/16 partitions readable", 16 - failing))
+        );
+
+        // The first failing write skips the prepare phase, so its outcome can be unknown.
+        let mut errors = Vec::new();
+        while errors.len() < 2 {
+            assert!(harness.objects.len() < 200, "no write failed");
             errors.extend(harness.put(1, SIZES[0]).await.err().map(|it| format!("{it:?}")));
         }
-        assert!(
-            saw_missing_voters && errors.iter().any(|it| it.contains("cannot vote")),
-            "{errors:#?}"
-        );
-        assert!(
-            !errors.iter().any(|it| it.contains("concurrent") || it.contains("Overtaken")),
-            "{errors:#?}"
-        );
+        assert!(errors.iter().all(|it| it.contains("cannot vote")), "{errors:#?}");
     }))
     .unwrap();
 }

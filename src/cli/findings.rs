@@ -26,7 +26,11 @@ pub(super) fn render(findings: &[Finding]) -> String {
         Some(_) => with_codes(&["NODE_DOWN"]),
         None => with_codes(&["REBUILDING", "NO_VOTE"]),
     };
-    let effects = if causes.is_empty() { Vec::new() } else { with_codes(&CONSEQUENCES) };
+    let follows = |it: &&Finding| {
+        CONSEQUENCES.contains(&it.code.as_str())
+            || outage.is_some_and(|outage| outage.next == it.next)
+    };
+    let effects: Vec<_> = findings.iter().filter(|_| !causes.is_empty()).filter(follows).collect();
     // The remedy of the outage names all nodes that are down.
     let mut remedy = outage.filter(|_| causes.len() > 1).or(causes.first().copied());
     let mut text = String::new();
