@@ -822,6 +822,7 @@ def test_a_node_is_added_by_a_plan_and_repair_is_steered(new_tab, new_cluster):
     tab.sees("has verified 1,024", seconds=120)
 
 
+@pytest.mark.lengthy
 def test_a_zone_in_maintenance_keeps_another_node_from_stopping(new_tab, new_cluster) -> None:
     cluster = new_cluster()
     tab = new_tab(cluster.nodes[0].admin_url).as_operator(cluster.token)
