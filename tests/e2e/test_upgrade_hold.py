@@ -15,6 +15,7 @@ from iam_accounts import allow, client, deny, policy
 from kv import Kv
 from load import Load
 from membership import wait_until_moved
+from receivers import Webhook
 from site_pair import eventually, read, report
 from test_console import chromium, new_tab  # noqa: F401 (chromium and new_tab are fixtures)
 from test_members import must_be_rare
@@ -74,7 +75,9 @@ class Ledger:
 
 
 @pytest.mark.upgrade("0e08512")
-def test_two_sites_are_upgraded_rolled_back_and_upgraded_again_under_load(new_cluster: Callable[..., Cluster]) -> None:
+def test_two_sites_are_upgraded_rolled_back_and_upgraded_again_under_load(
+    request: pytest.FixtureRequest, new_cluster: Callable[..., Cluster]
+) -> None:
     config = stored.CLASSES + stored.EAGER
     east, west = (new_cluster(count, more_config=config, binary=OLD_BINARY) for count in stored.NODES.values())
     facts, ledger, loads = stored.fill(east, west), Ledger(), []
@@ -86,6 +89,10 @@ def test_two_sites_are_upgraded_rolled_back_and_upgraded_again_under_load(new_cl
             clients[0].create_bucket(Bucket=bucket)
             with Load(clients, bucket, threads=2) as load:
                 wait_for_requests(load, 10)
+                # The other site has only one node, and the old release does not have the check.
+                if node is not remote and (upgraded := [it for it in east.nodes if it.binary != OLD_BINARY]):
+                    check = upgraded[0].cli("node", "ok-to-stop", "--zone", f"zone-{node.number}", "--wait")
+                    assert check.returncode == 0, check.stdout
                 restart(node)
                 wait_for_requests(load, 20)
             loads.append(load)
@@ -125,6 +132,9 @@ def test_two_sites_are_upgraded_rolled_back_and_upgraded_again_under_load(new_cl
     assert try_new_policy(last) == "no error"
     eventually(lambda: Kv(first).put("from-east", "replicated-entry", b"1").status < 300, "entries are accepted")
     write_and_check("finalized")
+    webhook = Webhook().start()
+    request.addfinalizer(webhook.stop)
+    stored.deliver_pending_events(first, webhook)
     must_be_rare([failure for load in loads for failure in load.failures], sum(load.done for load in loads))
     until(lambda: first.cli("status", check=False).returncode == 0, 180, lambda: first.cli("status").stdout)
 
