@@ -64,7 +64,7 @@ impl Topology {
             return Err("repair.rebuild_after is 0s");
         }
         if !self.is_upgraded() {
-            return Err("a member runs an earlier release");
+            return Err("a member runs an earlier release, or the upgrade is held");
         }
         let now = self.coordinator.context().time_of_day().0;
         let maintenance = layout.course().healing.maintenance.get(&node).copied().unwrap_or(0);
