@@ -96,13 +96,9 @@ fn utc_offset(text: &str) -> Option<i64> {
 }
 
 /// Returns the offset of this machine's time zone at `time`.
-#[expect(unsafe_code, reason = "no enabled dependency reads the time zone database")]
 pub(super) fn local_offset(time: i64) -> Option<i64> {
-    let mut fields = std::mem::MaybeUninit::<libc::tm>::zeroed();
-    // SAFETY: Both pointers are valid, the result is null or points to `fields`, and this program
-    // never changes its environment.
-    unsafe { libc::localtime_r(&raw const time, fields.as_mut_ptr()).as_ref() }
-        .map(|it| it.tm_gmtoff)
+    let time = jiff::Timestamp::from_second(time).ok()?;
+    Some(jiff::tz::TimeZone::system().to_offset(time).seconds().into())
 }
 
 #[cfg(test)]
