@@ -12,6 +12,9 @@ from typing import Any
 
 import pytest
 import urllib3
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
 from cluster import PATIENCE_SECONDS, Cluster, Node, clean_environment, until
@@ -242,7 +245,7 @@ def test_a_slow_request_leads_to_the_slow_disk_or_the_slow_client(tmp_path: path
     disk.mkdir()
     with contextlib.closing(Cluster(3)) as cluster:
         first, second, third = cluster.nodes
-        third.variables = {"LD_PRELOAD": str(library), "QUORATE_NODE_DISKS": str(disk)}
+        third.variables = {"LD_PRELOAD": str(library), "QUORATE_NODE__DISKS": str(disk)}
         s3 = cluster.start().nodes[0].s3()
         s3.create_bucket(Bucket="photos")
         wait_for_bucket(cluster, "photos")
@@ -286,6 +289,15 @@ def test_a_slow_request_leads_to_the_slow_disk_or_the_slow_client(tmp_path: path
         print(text.text())
 
 
+def rejection(node: Node, key: tuple[str, str], query: str, status: int) -> str:
+    """Returns the message with which MinIO's admin API rejects a trace."""
+    request = AWSRequest("GET", f"{node.endpoint}/minio/admin/v3/trace?{query}")
+    S3SigV4Auth(Credentials(*key), "s3", "us-east-1").add_auth(request)
+    with web.request("GET", request.url, headers=dict(request.headers), preload_content=False) as response:
+        assert response.status == status
+        return response.json()["Message"]
+
+
 @pytest.mark.lengthy
 @pytest.mark.needs("mc")
 def test_mc_admin_trace_shows_all_nodes_to_the_root_credential_only(tmp_path: pathlib.Path, run: Run) -> None:
@@ -298,9 +310,11 @@ def test_mc_admin_trace_shows_all_nodes_to_the_root_credential_only(tmp_path: pa
             Bucket="photos", Policy=json.dumps({"Statement": [deny("Raw", "photos/raw/*", Principal="*")]})
         )
         mc("mc admin user add store ann correct-horse && mc admin policy attach store consoleAdmin --user ann")
+        # `mc` discards the body of an error response to this request, so the test sends it too.
         for key in (cluster.key, ("ann", "correct-horse")):
-            assert "root credential" in Shell(first.s3_port, key, tmp_path).fails("mc admin trace store")
-        assert "only calls of the type s3" in mc.fails("mc admin trace --call scanner store")
+            assert "Unable to listen" in Shell(first.s3_port, key, tmp_path).fails("mc admin trace store")
+            assert "root credential" in rejection(first, key, "s3=true", 403)
+        assert "only calls of the type s3" in rejection(first, ROOT, "s3=false&scanner=true", 501)
 
         def requests() -> None:
             s3.head_bucket(Bucket="photos")
