@@ -286,7 +286,8 @@ def test_a_slow_request_leads_to_the_slow_disk_or_the_slow_client(tmp_path: path
         waits_for(f"1-{128 * KIB}", ("rate_limit", None, None), upload(first, 128 * KIB))
         (third.data_dir / "slow").touch()
         text.sees(f"ms metadata write on n3:{third.data_dir}\n", upload(first, 1))
-        print(text.text())
+        flags = [[wait["unfinished"] for wait in it["waits"]] for it in records.records()]
+        assert flags == [sorted(it) for it in flags]
 
 
 def rejection(node: Node, key: tuple[str, str], query: str, status: int) -> str:
@@ -344,4 +345,3 @@ def test_mc_admin_trace_shows_all_nodes_to_the_root_credential_only(tmp_path: pa
         assert revoked.process.wait(PATIENCE_SECONDS) != 0
         second.kill()
         plain.sees("requests are missing from n2")
-        print(plain.text()[-800:], verbose.text()[-1200:])

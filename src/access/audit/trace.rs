@@ -164,7 +164,7 @@ pub struct TracedRequest {
     pub first_byte_us: Option<u64>,
     /// The time until the response ended, in microseconds.
     pub duration_us: u64,
-    /// The eight longest waits, longest first. They can overlap.
+    /// The eight longest waits, longest first and unfinished ones last. They can overlap.
     pub waits: Vec<TracedWait>,
 }
 

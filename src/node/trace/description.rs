@@ -120,7 +120,8 @@ impl<'a> ResourceNames<'a> {
             let unfinished = waited.open > 0 && resource != Resource::Client;
             request.waits.push(TracedWait { unfinished, ..self.wait(resource, waited.total) });
         }
-        request.waits.sort_by_key(|wait| Reverse(wait.duration_us));
+        // A replica that the quorum did not need has the longest wait, but is not the cause.
+        request.waits.sort_by_key(|wait| (wait.unfinished, Reverse(wait.duration_us)));
         request
     }
 
