@@ -602,7 +602,7 @@ def test_the_load_page_follows_the_requests_of_other_nodes(operator, clients, bu
         operator.follow(grouping)
         until(lambda name=name: shows(name), 30, operator.page.locator("main").inner_text)
     operator.pictures("load")
-    operator.choose("Sort by", "bytes")
+    operator.choose("Order", "bytes")
     operator.sees("quorate top --by key --sort bytes")
 
 

@@ -37,8 +37,10 @@ def send_requests(node: Node, bucket: str) -> None:
         web.request("GET", f"{node.endpoint}/{name}/object")
 
 
-def test_bucket_metrics_need_a_token_and_name_only_existing_buckets(cluster: Cluster, bucket: str) -> None:
-    node = cluster.nodes[0]
+def test_bucket_metrics_need_a_token_and_name_only_existing_buckets(new_cluster: Callable[..., Cluster]) -> None:
+    # The buckets of other tests could occupy all series of the shared cluster.
+    node, bucket = new_cluster(1).nodes[0], "holiday-photos"
+    node.s3().create_bucket(Bucket=bucket)
     send_requests(node, bucket)
 
     text = bucket_metrics(node)

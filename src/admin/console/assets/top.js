@@ -50,7 +50,7 @@ export async function show(page) {
   const onchange = ({ target }) => { location.hash = to('top', { by, sort: target.value }); };
   const content = h('div.stack');
   fill(page.root, heading('Load'),
-    h('div.account-bar', null, h('nav.tabs', { 'aria-label': 'Group by' }, tabs), field({ label: 'Sort by', options: ORDERS, value: sort, onchange })), content);
+    h('div.account-bar', null, h('nav.tabs', { 'aria-label': 'Group by' }, tabs), field({ label: 'Order', options: ORDERS, value: sort, onchange })), content);
   await page.every(2000, async () => {
     const report = await admin('POST', 'trace', { session: SESSION, by, sort });
     update(content, card('Requests on all nodes', { line: `quorate top --by ${by} --sort ${sort}` }, load(report, by), warnings(report)));
