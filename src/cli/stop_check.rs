@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 
-use quorate_admin::admin_api::{StopReport, StopRequest, endpoints};
+use quorate_admin::admin_api::{AdminError, ErrorKind, StopReport, StopRequest, endpoints};
 use quorate_base::env::{Clock, OsClock};
 use quorate_node::config::parse_duration;
 
@@ -51,18 +51,33 @@ pub(super) async fn run(
     let clock = OsClock::new();
     let (started, mut shown) = (clock.monotonic(), String::new());
     loop {
-        let report = admin.call(endpoints::OK_TO_STOP, [], &request).await?;
+        let result = admin.call(endpoints::OK_TO_STOP, [], &request).await;
         let may_wait = wait && timeout.is_none_or(|limit| clock.monotonic().since(started) < limit);
-        let Some(awaited) = report.obstacles.iter().find(|it| may_wait && !it.is_permanent) else {
+        let Some(reason) = reason_to_wait(&result).filter(|_| may_wait) else {
+            let report = result?;
             let exit = if report.is_ok { Exit::Ok } else { Exit::Warn };
             return Ok(Report::formatted(output, &report, render)?.exit(exit));
         };
-        let line = format!("Waiting: {} ({})", awaited.summary, awaited.next);
+        let line = format!("Waiting: {reason}");
         if line != shown {
             drop(writeln!(std::io::stderr(), "{line}"));
             shown = line;
         }
         clock.sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns the first obstacle or the error, if time can remove it.
+fn reason_to_wait(result: &anyhow::Result<StopReport>) -> Option<String> {
+    match result {
+        Ok(report) => {
+            let awaited = report.obstacles.iter().find(|it| !it.is_permanent)?;
+            Some(format!("{} ({})", awaited.summary, awaited.next))
+        }
+        Err(error) => {
+            let rejection = error.downcast_ref::<AdminError>();
+            rejection.is_none_or(|it| it.code == ErrorKind::Unavailable).then(|| error.to_string())
+        }
     }
 }
 

@@ -87,6 +87,9 @@ def test_a_second_node_of_three_may_not_stop(
     assert status.index("\n  NODE_DOWN: ") < status.index("\n    - UNDER_REPLICATED: "), status
     assert status.count("quorate node rebuild") == 1, status
 
+    run = third.cli("node", "ok-to-stop", "n2", "--wait", "--timeout", "2s", check=False)
+    assert run.returncode == 1 and "Waiting: cannot reach" in run.stderr
+
 
 @pytest.mark.lengthy
 @pytest.mark.needs("proxies")

@@ -34,7 +34,10 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("Bucket replication", &["replication_", "target_"]),
     ("Sites", &["site_"]),
     ("HTTP listeners", &["http_"]),
-    ("Node and background workers", &["started_", "config_", "memory_", "worker_", "job_"]),
+    (
+        "Node and background workers",
+        &["started_", "draining", "config_", "memory_", "worker_", "job_"],
+    ),
     (
         "Membership and rebalancing",
         &["gossip_", "layout_", "upgrade_", "partitions_", "copies_", "previous_secret_"],

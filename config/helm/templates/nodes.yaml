@@ -3,7 +3,9 @@
 {{- $usual := dict "QUORATE_NODE__CAPACITY" (printf "%sB" .Values.disk.size) }}
 {{- $_ := set $usual "QUORATE_ADMIN__LISTEN" ":9001" }}
 {{- $_ := set $usual "QUORATE_PEER__ADVERTISE" "[$(POD_IP)]:9002" }}
+{{- if int .Values.stop.drainSeconds }}
 {{- $_ := set $usual "QUORATE_NODE__DRAIN_TIME" (printf "%ds" (int .Values.stop.drainSeconds)) }}
+{{- end }}
 {{- $volumes := .Values.extraVolumes | default list }}
 {{- $mounts := .Values.extraVolumeMounts | default list }}
 {{- $scheme := "" }}
