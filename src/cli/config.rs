@@ -7,7 +7,7 @@ use anyhow::anyhow;
 use clap::Subcommand;
 
 use quorate_node::config::{ConfigError, with_minio_env_file};
-use quorate_node::preflight;
+use quorate_node::{preflight, preflight_extensions};
 
 use super::config_source::{ConfigSource, ResolvedConfig};
 use super::report::Report;
@@ -70,7 +70,8 @@ async fn check(file: PathBuf) -> anyhow::Result<Report> {
         ConfigSource::from_file(file.clone()).resolve_for_start()?;
     let mut with_all_disks = config.clone();
     extensions.node.add_fast_disks(&mut with_all_disks.node)?;
-    let problems = preflight(&with_all_disks).await;
+    let mut problems = preflight(&with_all_disks).await;
+    problems.extend(preflight_extensions(&extensions));
     if !problems.is_empty() {
         return Err(ConfigError::Unusable(problems).into());
     }

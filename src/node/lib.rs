@@ -59,7 +59,7 @@ mod websites;
 mod workers;
 
 pub use media::MediaSettings;
-pub use preflight::preflight;
+pub use preflight::{preflight, preflight_extensions};
 pub use rejoin::EmptyDirectory;
 pub use reloader::Reloader;
 pub use serve::{ServeExtras, ServeOptions, serve, serve_with};

@@ -17,7 +17,7 @@ use quorate_base::types::with_causes;
 use quorate_network::http::Tls;
 
 use super::addresses::resolve_addresses;
-use super::config::{Config, Fault};
+use super::config::{Config, Extensions, Fault};
 use super::minio_volume;
 
 /// The lowest port that an unprivileged process can bind.
@@ -51,6 +51,14 @@ pub async fn preflight(config: &Config) -> Vec<Fault> {
         faults.extend(fault.map(|reason| Fault { key: "peer.advertise", reason }));
     }
     faults
+}
+
+/// Works like [`preflight`] for the keys that [`Config`] does not hold.
+#[must_use]
+pub fn preflight_extensions(extensions: &Extensions) -> Option<Fault> {
+    let (address, mode) = (extensions.admin.tls_listen?, PreflightMode::CheckOnly);
+    let bound = TcpListener::bind(probe_address(address, mode)).map(drop);
+    bind_fault("admin.tls_listen", address, bound, mode)
 }
 
 /// Checks that a starting node can bind its ports, and creates its data directory.

@@ -83,3 +83,12 @@ def test_the_https_listener_is_live_while_the_node_is_starting(tmp_path: pathlib
 
         until(lambda: not probe_error("live"), PATIENCE_SECONDS, starting.tail)
         assert "the node is starting" in probe_error("ready")
+
+
+def test_the_check_rejects_an_address_that_cannot_be_bound(node: Node, tmp_path: pathlib.Path) -> None:
+    file = tmp_path / "quorate.toml"
+    file.write_text(node.config.read_text().replace(f"127.0.0.1:{TLS_PORT}", f"192.0.2.1:{TLS_PORT}"))
+
+    checked = node.cli("config", "check", str(file), check=False)
+
+    assert checked.returncode != 0 and "admin.tls_listen" in checked.stderr

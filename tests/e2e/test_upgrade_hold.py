@@ -145,7 +145,11 @@ def test_a_hold_covers_crashes_and_new_members_and_its_end_bars_old_ones(new_clu
     first, second = cluster.nodes
     upgrade(first)
     await_state([first], stage="mixed", held=False)
-    first.cli("upgrade", "hold")
+    second.stop()
+    eventually(lambda: not report(first, "upgrade", "status")["members"][1].get("version"), "the old node is down")
+    assert "previous release are down" in first.cli("upgrade", "hold", check=False).stderr
+    second.start(wait="ready")
+    eventually(lambda: first.cli("upgrade", "hold", check=False).returncode == 0, "the upgrade is held")
     upgrade(second)
     cluster.binary = first.binary
     (third,) = cluster.more()

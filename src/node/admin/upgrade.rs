@@ -1,5 +1,7 @@
 //! The backend of `quorate upgrade`, and the finding for an upgrade that awaits its finalization.
 
+use std::time::Duration;
+
 use crate::start::Node;
 use crate::upgrade::{ROLLBACK_REVISION_MIN, SUPPORTED_FACT};
 use quorate_admin::admin_api::{
@@ -15,6 +17,12 @@ use quorate_registry::UpgradeHold;
 
 use super::control::AdminBackend;
 use super::health::codes::HealthCode;
+
+const START_OLD_MEMBER: &str =
+    "keep a member running the previous release until the hold has taken effect";
+/// The interval and the number of the checks whether a hold has taken effect on this node.
+const HOLD_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const HOLD_POLLS_MAX: u32 = 50;
 
 /// Returns the summary and the next step for a stage with or without a hold.
 const fn describe(state: (UpgradeStage, bool), revision: u32) -> (&'static str, &'static str) {
@@ -95,7 +103,15 @@ impl Node {
             }
             () => UpgradeStage::AwaitingFinalization,
         };
-        let (summary, next) = describe((stage, held), revision);
+        // A release without holds does not store one, so an upgraded member must enforce it.
+        let is_enforced =
+            revision >= CURRENT_REVISION || self.revision.announced() < CURRENT_REVISION;
+        let (summary, next) = match stage {
+            UpgradeStage::Mixed if held && !is_enforced => {
+                ("The hold has not taken effect on this node yet.", START_OLD_MEMBER)
+            }
+            _ => describe((stage, held), revision),
+        };
         let has_sites = self.sites().list().is_some_and(|list| list.sites.len() > 1);
         let (summary, next) = (summary.to_owned(), next.to_owned());
         UpgradeReport { stage, held, revision, summary, next, has_sites, members }
@@ -128,14 +144,32 @@ impl AdminBackend {
 
     pub(super) async fn hold_upgrade(&self) -> ApiResult<UpgradeReport> {
         let floor = self.stored_hold()?.finalized.max(ROLLBACK_REVISION_MIN);
-        let revision = self.upgrade_status()?.revision.max(floor);
+        let report = self.upgrade_status()?;
+        let revision = report.revision.max(floor);
+        // A member that is down may already have been upgraded, and have started the new formats.
+        if !report
+            .members
+            .iter()
+            .any(|it| it.supported_revision.is_some() && it.allowed_revision <= revision)
+        {
+            let message = "cannot hold the upgrade: all members with the previous release are down";
+            let next = "start one of them with the previous release, and repeat this command";
+            return Err(AdminError::new(ErrorKind::Conflict, message).next(next));
+        }
         self.node
             .registry()
             .hold_upgrade(revision)
             .await
             .map_err(|error| self.registry_error(error))?;
-        log::info!(revision, "held the upgrade");
-        self.upgrade_status()
+        for _ in 0..HOLD_POLLS_MAX {
+            if self.node.revision.announced() <= revision {
+                log::info!(revision, "held the upgrade");
+                return self.upgrade_status();
+            }
+            self.node.environment().clock.sleep(HOLD_POLL_INTERVAL).await;
+        }
+        let message = "the hold is stored, but has not taken effect on this node";
+        Err(AdminError::new(ErrorKind::Unavailable, message).next(START_OLD_MEMBER))
     }
 
     pub(super) async fn finalize_upgrade(
