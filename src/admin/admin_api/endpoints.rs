@@ -216,7 +216,7 @@ endpoints! {
         SET_ZONE_MAINTENANCE: POST "/v1/zones/{zone}/maintenance",
             Body<MaintenanceRequest> => OK HealingReport;
         /// Check whether all data stays readable and writable if some members stop now. The request
-        /// changes nothing.
+        /// stops no node.
         OK_TO_STOP: POST "/v1/ok-to-stop", Body<StopRequest> => OK StopReport;
     }
 

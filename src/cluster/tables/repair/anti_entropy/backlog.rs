@@ -7,11 +7,15 @@
 //! # Failure handling
 //! - *A node was cut off and did not restart.* The driver of each partition saw it return.
 //! - *A node restarted unnoticed, or the driver runs an earlier release.* The verification must
-//!   also be later than the start of every replica.
+//!   also be later than the start of every replica. If it is not, the check requests a round.
 //! - *A driver has not noticed the return yet.* It disagrees about which members are down.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use crate::tables::replica::error::ReplicationError;
@@ -20,8 +24,13 @@ use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::NodeId;
 
 use super::inventory::NodeReport;
-use super::message::OperatorCommand;
-use super::service::Repair;
+use super::message::{OperatorCommand, RepairOperation};
+use super::service::{PartitionScope, Repair};
+
+/// The maximum number of rounds that one check requests.
+const ROUND_REQUESTS_MAX: usize = 64;
+
+const ROUND_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The outages that one node's scheduler has observed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -82,6 +91,7 @@ impl Repair {
             backlog.lacking_data.extend((lacks_data && !nodes.contains(node)).then_some(*node));
         }
         let inventory = self.assemble_inventory(&layout, reports);
+        let mut unscheduled: Vec<Partition> = Vec::new();
         for state in inventory.partitions.iter().filter(|it| it.fully_proven_at.is_none()) {
             // While a replica is down, a verification can cover only the others.
             let replicas = ReplicaSet::of(&layout, state.partition);
@@ -89,11 +99,37 @@ impl Repair {
             if usize::from(state.copies) < live().count()
                 || state.proven_at < live().map(|it| it.awake_since).max()
             {
-                unverified.insert(state.partition);
+                unscheduled.extend(unverified.insert(state.partition).then_some(state.partition));
             }
         }
+        unscheduled.retain(|partition| affected.contains(partition));
+        unscheduled.truncate(ROUND_REQUESTS_MAX);
+        join_all(unscheduled.into_iter().map(|it| self.request_round(&layout, it))).await;
         backlog.unverified = unverified.intersection(&affected).count() as u64;
         Ok(backlog)
+    }
+
+    /// Asks the driver of a partition for an early round. The next check repeats a failed request.
+    async fn request_round(&self, layout: &Arc<Layout>, partition: Partition) {
+        let replicas = ReplicaSet::of(layout, partition);
+        let Some(driver) =
+            self.coordinator.first_live(replicas.owners(self.max_replication_factor()))
+        else {
+            return;
+        };
+        if driver == self.me() {
+            self.expedite_partition(partition);
+            return;
+        }
+        let scope = PartitionScope { layout: Arc::clone(layout), partition };
+        let request = self.call_with_timeout(
+            &scope,
+            driver,
+            RepairOperation::Expedite,
+            Bytes::new(),
+            ROUND_REQUEST_TIMEOUT,
+        );
+        drop(request.await);
     }
 
     fn uncertain_members(
