@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shutil
 import socket
 import time
 import urllib.parse
@@ -11,13 +12,20 @@ import boto3.s3.transfer
 import pytest
 from botocore.exceptions import ClientError
 
+from cluster import BINARY
 from content import GIB, MIB, Stream
 from refusals import refused
 from watch import BUSY_MAX, IDLE_MAX, Watch
 
 
-def test_a_node_at_rest_takes_little_memory(new_cluster):
-    cluster = new_cluster(3)
+def test_a_node_at_rest_takes_little_memory(new_cluster, tmp_path):
+    # If the page cache holds the binary in huge pages, up to 8 MiB of code that never ran count as resident. That
+    # depends on how the file was last read, whereas a copy that is written page by page always has small pages.
+    binary = tmp_path / "quorate"
+    with open(BINARY, "rb") as source, open(binary, "wb", buffering=0) as copy:
+        shutil.copyfileobj(source, copy, 4096)
+    binary.chmod(0o755)
+    cluster = new_cluster(3, binary=str(binary))
     time.sleep(3)
 
     taken = [node.rss_bytes() for node in cluster.nodes]
