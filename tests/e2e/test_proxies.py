@@ -97,6 +97,15 @@ def test_keys_bodies_and_headers_pass_a_proxy_unchanged(cluster, bucket, proxy, 
     assert {item["Key"] for item in listed} == set(bodies)
 
 
+def test_a_rejected_upload_does_not_affect_the_next_request(cluster, bucket, proxy):
+    client = proxy.client(cluster)
+
+    with pytest.raises(client.exceptions.NoSuchBucket):
+        client.put_object(Bucket="no-such-bucket", Key="k", Body=b"x")
+
+    assert client.list_objects_v2(Bucket=bucket)["KeyCount"] == 0
+
+
 def test_what_is_stored_packed_stays_packed_behind_a_proxy(cluster, bucket, proxy):
     client, body = proxy.client(cluster), gzip.compress(b"x" * 9999)
     client.put_object(Bucket=bucket, Key="k", Body=body, ContentEncoding="gzip", ACL="public-read")
