@@ -1,4 +1,4 @@
-//! The readiness rules for a node that finds its peers through DNS.
+//! The readiness rules for a node that lacks peers.
 //!
 //! A node cannot distinguish a stale DNS record from a peer that is down, so the rules depend only
 //! on the members that the node sees:
@@ -7,9 +7,9 @@
 //! - At any time, the node is unready while it can serve nothing: no partition has a quorum, and no
 //!   bucket has a sloppy consistency level.
 //!
-//! The failure of one node never makes a running node unready. These rules do not apply to a node
-//! whose peers are all configured as IP addresses, because another DNS lookup cannot help that
-//! node.
+//! The failure of one node never makes a running node unready. If all peers are configured as IP
+//! addresses, no rule applies until the node has seen its quorums, so that a script can start such
+//! nodes one after another and wait for each.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -116,8 +116,11 @@ impl PeerReadiness {
         let State { visibility, connected } = *self.state.lock();
         let Visibility { members, missing, with_quorum, .. } = visibility;
         let is_starting = connected.is_none() && now.since(self.started) < STARTUP_MAX;
-        let is_unready = self.uses_names
-            && (is_starting || (missing > 1 && with_quorum == 0 && !has_sloppy_bucket()));
+        let is_isolated = missing > 1 && with_quorum == 0 && !has_sloppy_bucket();
+        let is_unready = match self.uses_names {
+            true => is_starting || is_isolated,
+            false => connected.is_some() && is_isolated,
+        };
         is_unready.then(|| {
             format!(
                 "this node has found only {} of {members} members, too few for a quorum; it \
@@ -171,13 +174,16 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_peer_names_is_exempt() {
+    fn a_node_without_peer_names_is_exempt_until_it_has_seen_its_quorums() {
         for peer in ["192.0.2.1:9002", "[2001:db8::1]:9002"] {
             let node = node(peer);
 
             see(&node, 3, 2, 0);
 
             assert_eq!(node.unready_reason(at(2), || false), None);
+            see(&node, 3, 0, 8);
+            see(&node, 3, 2, 0);
+            assert!(node.unready_reason(at(2), || false).is_some());
         }
     }
 }

@@ -55,11 +55,15 @@ pub(super) fn widespread_outage(layout: &Layout, down: &BTreeSet<NodeId>) -> Opt
         *failed += usize::from(down.contains(&member.node));
         *all += 1;
     }
-    let dark = zones.iter().find(|(_, (failed, all))| *failed > 1 && failed * 2 > *all);
-    if let Some((zone, _)) = dark.filter(|_| zones.len() > 1) {
-        return Some(Hold::ZoneOutage((*zone).clone()));
-    }
     let failed: usize = zones.values().map(|(failed, _)| failed).sum();
+    let mut dark = zones.iter().filter(|(_, (failed, all))| *failed > 1 && failed * 2 > *all);
+    match (dark.next(), dark.next()) {
+        (Some(_), Some(_)) => return Some(Hold::ManyDown(failed)),
+        (Some((zone, _)), None) if zones.len() > 1 => {
+            return Some(Hold::ZoneOutage((*zone).clone()));
+        }
+        _ => {}
+    }
     let limit = (layout.target().storage_nodes() / OUTAGE_DIVISOR).max(1);
     (failed > limit).then_some(Hold::ManyDown(failed))
 }
