@@ -322,6 +322,35 @@ fn resync_keeps_an_expired_object_in_a_plain_backup() {
     });
 }
 
+#[test]
+fn deleting_an_old_version_keeps_the_plain_backup_of_an_expired_object() {
+    with_sites(&["east"], PlacementMode::Follow, async |sites, all| {
+        let east = &all[0];
+        configure(east, "versioning", VERSIONED).await;
+        back_up(east).await;
+        let rules = "<ReplicationConfiguration>\
+                     <Rule><Status>Enabled</Status><Priority>1</Priority><Filter></Filter>\
+                     <DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>\
+                     <DeleteReplication><Status>Enabled</Status></DeleteReplication>\
+                     <Destination><Bucket>arn:aws:s3:::backup</Bucket></Destination></Rule>\
+                     </ReplicationConfiguration>";
+        configure(east, "replication", rules).await;
+        let (old, expired) = (put(east, "old").await, put(east, "kept").await);
+        set_lifecycle(east, "<Expiration><Days>1</Days></Expiration>").await;
+        sites.sleep(15).await;
+        let source = east.client(0).s3(BUCKET, object(Method::GET)).await.unwrap();
+        assert_eq!(source.status, StatusCode::NOT_FOUND);
+
+        for (version, status) in [(old, StatusCode::OK), (expired, StatusCode::NOT_FOUND)] {
+            send(east, object(Method::DELETE).query("versionId", version.as_str())).await;
+            sites.sleep(15).await;
+
+            let backup = east.client(0).s3("replica", object(Method::GET)).await.unwrap();
+            assert_eq!(backup.status, status);
+        }
+    });
+}
+
 /// Tags an object at the last site and lets it expire. The tags reach the backup only after the
 /// lifecycle rule has been removed.
 fn assert_tagging_keeps_expired_backup(names: &[&'static str]) {

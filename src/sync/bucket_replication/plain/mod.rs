@@ -261,6 +261,9 @@ impl PlainDelivery<'_> {
                 match self.read_remote().await? {
                     // The response to HEAD is the same if the bucket is missing.
                     Remote::Absent => return Ok(self.client.head_bucket().await.map(drop)?),
+                    Remote::Present(head) if self.outlives_deletion(&head).boxed().await? => {
+                        return Ok(());
+                    }
                     _ => drop(self.client.delete_object(key, None).await?),
                 }
             }
@@ -306,17 +309,36 @@ impl PlainDelivery<'_> {
         {
             return Ok(false);
         }
-        let mut rules = bucket.settings.lifecycle.iter().filter(|rule| rule.expiration.is_some());
-        let has_rule = rules.any(|rule| {
-            key.as_str().starts_with(rule.filter.prefix.as_deref().unwrap_or_default())
-        });
-        if has_rule || kind == EventKind::Existing || self.request.version_row.is_some() {
+        if self.has_expiration_rule()
+            || kind == EventKind::Existing
+            || self.request.version_row.is_some()
+        {
             return Ok(true);
         }
         // The rule may have been removed. A client's deletion would be delivered after a pending change,
         // so only a delayed duplicate has to delete the object that it may have brought back.
         let pending = self.catalog.pending_changes(bucket, key, subscription.id).boxed().await?;
         Ok(pending.iter().flatten().any(|it| it.sequencer == change.sequencer))
+    }
+
+    fn has_expiration_rule(&self) -> bool {
+        let DeliveryRequest { bucket, key, .. } = self.request;
+        let mut rules = bucket.settings.lifecycle.iter().filter(|rule| rule.expiration.is_some());
+        rules
+            .any(|rule| key.as_str().starts_with(rule.filter.prefix.as_deref().unwrap_or_default()))
+    }
+
+    /// Returns whether this change deletes one version, and `replica` belongs to another version that
+    /// may only have expired. A client's delete marker has its own change.
+    async fn outlives_deletion(&self, replica: &RemoteHead) -> Result<bool, PlainError> {
+        if self.request.change.summary.kind != EventKind::Delete || !self.has_expiration_rule() {
+            return Ok(false);
+        }
+        let Some(version) = Origin::of(replica).and_then(|it| it.version.parse().ok()) else {
+            return Ok(false);
+        };
+        let source = self.open(Some(version)).await?;
+        Ok(source.is_some_and(|it| headers::is_replica_of(replica, &it.head)))
     }
 
     /// Applies a change of a version that is not the source's current object.
