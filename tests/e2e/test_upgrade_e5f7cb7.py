@@ -10,6 +10,7 @@ from botocore.exceptions import ClientError
 import data_e5f7cb7 as stored
 from cluster import BINARY, Cluster, until
 from load import Load
+from membership import findings
 from prerequisites import former_binary
 from test_disks import configure, listed
 from test_members import Race, members, must_be_rare
@@ -165,7 +166,12 @@ def test_nodes_are_upgraded_one_at_a_time_under_load(new_cluster):
         assert load.audit([first.s3()]) == []
     failures = [failure for load in loads for failure in load.failures]
     must_be_rare(failures + race.failures, sum(load.done for load in loads))
-    until(lambda: first.cli("status", check=False).returncode == 0, 180, lambda: first.cli("status").stdout)
+
+    def remedies():
+        return {code: finding["next"] for code, finding in findings(first).items()}
+
+    # 2+2 survives two failures, but a majority of four nodes survives only one.
+    until(lambda: remedies() == {"METADATA_NARROW": "add a storage node"}, 180, remedies)
 
 
 def wait_for_requests(load, count):
