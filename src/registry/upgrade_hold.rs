@@ -71,7 +71,7 @@ impl Registry {
         revision: u32,
         feature: &str,
     ) -> Result<(), RegistryError> {
-        if self.upgrade_hold().ok().and_then(|it| it.limit).is_none_or(|limit| limit >= revision) {
+        if self.upgrade_hold()?.limit.is_none_or(|limit| limit >= revision) {
             return Ok(());
         }
         let reason = format!(
