@@ -18,6 +18,7 @@ use quorate_registry::settings::{
 };
 use quorate_registry::{BucketRecord, RegistryError, Versioning};
 use quorate_simulation::coverage::ArmedCrash;
+use quorate_simulation::io_counters;
 use quorate_store::Family;
 
 use crate::strong::harness::{TestCluster, id, key, with_cluster};
@@ -117,6 +118,64 @@ fn rows_in(harness: &TestCluster, family: Family) -> usize {
     let count =
         |number| harness.cluster.rows(id(number)).keys().filter(|it| it.0 == family).count();
     (1..=3).map(count).sum()
+}
+
+fn has_pending_changes(harness: &TestCluster) -> bool {
+    let is_indexed =
+        |number| harness.cluster.rows(id(number)).keys().any(|it| it.1.starts_with(b"outbox/"));
+    (1..=3).any(is_indexed)
+}
+
+/// Writes `count` keys through all nodes, and starts one write in each `interval`.
+async fn put_steadily(harness: &TestCluster, count: u8, interval: Duration) {
+    let write = async |number: u8| {
+        harness.cluster.world().time().sleep(interval * u32::from(number)).await;
+        put(harness, number % 3 + 1, &number.to_string(), 1).await;
+    };
+    join_all((0..count).map(write)).await;
+}
+
+#[test]
+fn acknowledgements_of_separate_writes_share_their_commits() {
+    with_cluster(90, Level::Strong, |harness| async move {
+        let (target, time) = (Target::subscribe(&harness).await, harness.cluster.world().time());
+        harness.sleep(5).await;
+        put_steadily(&harness, 60, Duration::from_millis(1)).await;
+        time.sleep(Duration::from_millis(80)).await;
+        assert_eq!(target.kinds().len(), 60);
+        assert!(has_pending_changes(&harness));
+
+        let _before = io_counters::take();
+        time.sleep(Duration::from_millis(250)).await;
+        let spent = io_counters::take();
+
+        assert!(!has_pending_changes(&harness));
+        // A separate acknowledgement takes two syncs on each of the three replicas.
+        assert!(spent.syncs < 60, "{spent:?}");
+    });
+}
+
+#[test]
+fn backlog_of_many_batches_is_delivered_once_and_acknowledged() {
+    with_cluster(91, Level::Strong, |harness| async move {
+        let target = Target::subscribe(&harness).await;
+        harness.sleep(5).await;
+        // Slow commits keep the acknowledgements in flight until sweeps have found their rows.
+        let slow_down = |by| (1..=3).for_each(|it| harness.cluster.world().slow_disk(id(it), by));
+        let names: Vec<String> = (0..360).map(|number| number.to_string()).collect();
+        for names in names.chunks(60) {
+            join_all(names.iter().map(|name| put(&harness, 1, name, 1))).await;
+        }
+        slow_down(Duration::from_millis(300));
+        harness.sleep(5).await;
+        slow_down(Duration::ZERO);
+        harness.sleep(15).await;
+
+        let mut delivered: Vec<_> = target.events.lock().iter().map(|it| it.0.clone()).collect();
+        delivered.sort_by_key(|name| name.parse::<u32>().unwrap());
+        assert_eq!(delivered, names);
+        assert!(!has_pending_changes(&harness));
+    });
 }
 
 #[test]
@@ -282,9 +341,7 @@ fn rejected_keys_delay_no_other_key_until_the_backlog_is_full() {
         // Removing the subscription discards its events.
         set_rules(&harness, Vec::new()).await;
         harness.sleep(30).await;
-        let is_indexed =
-            |number| harness.cluster.rows(id(number)).keys().any(|it| it.1.starts_with(b"outbox/"));
-        assert!(!(1..=3).any(is_indexed));
+        assert!(!has_pending_changes(&harness));
         assert_eq!(target.kinds(), [EventKind::Put]);
     });
 }
