@@ -40,6 +40,9 @@ const SWEEP_PAGE_ROWS: usize = 512;
 const QUEUED_MAX: usize = 4096;
 /// The delay before a fresh row is read. An earlier read could interrupt the writer's Paxos round.
 const SETTLE_DELAY: Duration = Duration::from_millis(15);
+/// The shortest interval at which a lane takes fresh rows from its mailbox. The rows of one interval
+/// are read together, and do not wake the lane. An idle lane takes a row immediately.
+const MAIL_INTERVAL: Duration = Duration::from_millis(25);
 /// The number of times that a fresh row is read again while its write is not decided.
 const SETTLE_ATTEMPTS: u8 = 8;
 /// The maximum number of acknowledgements in flight. They do not count as keys, because a batch
@@ -114,6 +117,8 @@ pub(super) struct LaneParts {
 pub(super) struct Lane {
     parts: LaneParts,
     clock: Arc<dyn Clock>,
+    /// The time until which the lane ignores its mailbox, if it has recently taken fresh rows.
+    next_mail: Option<Monotonic>,
     /// Fresh rows, with the time at which they may be read.
     settling: VecDeque<(Monotonic, Job)>,
     /// The rows of the current sweep, and the part of the index that it has not read yet.
@@ -137,6 +142,7 @@ impl Lane {
             paused_until: clock.monotonic(),
             parts,
             clock,
+            next_mail: None,
             settling: VecDeque::new(),
             swept: VecDeque::new(),
             unswept: None,
@@ -169,6 +175,7 @@ impl Lane {
     /// Forgets the queued rows of a lane that cannot deliver now. A later sweep finds them again.
     fn discard_work(&mut self) {
         self.parts.mailbox.inbox.lock().fresh.clear();
+        self.next_mail = None;
         self.settling.clear();
         self.swept.clear();
         self.acknowledgements = AcknowledgementQueue::default();
@@ -176,6 +183,10 @@ impl Lane {
     }
 
     fn take_mail(&mut self, responsibility: &mut Responsibility) {
+        let now = self.clock.monotonic();
+        if self.next_mail.is_some_and(|time| now < time) {
+            return;
+        }
         let is_sweeping = self.unswept.is_some() || !self.swept.is_empty();
         let mut inbox = self.parts.mailbox.inbox.lock();
         let fresh = std::mem::take(&mut inbox.fresh);
@@ -184,16 +195,17 @@ impl Lane {
             self.unswept = std::mem::take(&mut inbox.needs_sweep).then(|| self.parts.id.range());
         }
         drop(inbox);
+        self.next_mail = (!fresh.is_empty()).then_some(now + MAIL_INTERVAL);
         for FreshRow { row, sequencer } in fresh {
             if responsibility.is_mine(&row) {
-                self.settle(Job { expected: sequencer, ..Job::of(row) });
+                self.settle(Job { expected: sequencer, ..Job::of(row) }, now);
             }
         }
     }
 
-    fn settle(&mut self, job: Job) {
+    fn settle(&mut self, job: Job, now: Monotonic) {
         if self.settling.len() < QUEUED_MAX {
-            self.settling.push_back((self.clock.monotonic() + SETTLE_DELAY, job));
+            self.settling.push_back((now + SETTLE_DELAY, job));
         }
     }
 
@@ -301,6 +313,7 @@ impl Lane {
         let can_sweep =
             self.busy.len() < SWEEP_KEYS && (self.unswept.is_some() || !self.swept.is_empty());
         let times = [
+            self.next_mail,
             self.acknowledgements.next_due().filter(|_| self.can_acknowledge()),
             self.settling
                 .front()
@@ -315,7 +328,10 @@ impl Lane {
     async fn wait(&mut self) -> Option<Finished> {
         let timer =
             self.next_start().map_or_else(|| pending().boxed(), |it| self.clock.sleep_until(it));
-        let mail = pin!(self.parts.mailbox.wake.notified());
+        let mail = pin!(match self.next_mail {
+            None => Either::Left(self.parts.mailbox.wake.notified()),
+            Some(_) => Either::Right(pending()),
+        });
         let running = &mut self.running;
         let finished = pin!(async {
             match running.next().await {
@@ -335,7 +351,7 @@ impl Lane {
         let KeyDrain { object, delivered, needs_acknowledgement, observed, made_progress, .. } =
             *drain;
         for waiting in self.busy.remove(&object.sort).unwrap_or_default() {
-            self.settle(waiting);
+            self.settle(waiting, now);
         }
         if delivered > 0 {
             self.progress.record(object.sort.clone(), delivered, now);
@@ -349,7 +365,7 @@ impl Lane {
         }
         match result {
             Ok(()) if observed < job.expected && job.attempts < SETTLE_ATTEMPTS => {
-                self.settle(Job { attempts: job.attempts + 1, ..job });
+                self.settle(Job { attempts: job.attempts + 1, ..job }, now);
             }
             Ok(()) => {}
             Err(error) => self.record_failure(&error, now),
