@@ -24,8 +24,7 @@ use super::placements::SiteFrontends;
 use super::sizes::max_concurrent_bodies;
 use super::start::Node;
 
-/// The frontends that share the S3 port. Clones are cheap and share their state.
-#[derive(Clone)]
+/// The frontends that share the S3 port.
 pub(super) struct S3Port {
     /// The S3 API.
     pub(super) s3: S3Frontend,
@@ -107,7 +106,7 @@ impl S3Port {
     }
 
     /// Handles one request with the frontend that recognizes it.
-    pub(super) async fn handle(self, request: Request<Body>) -> Response<Body> {
+    pub(super) async fn handle(self: Arc<Self>, request: Request<Body>) -> Response<Body> {
         if Sites::is_call(&request) {
             return Box::pin(self.sites.serve(request.map(boxed_body))).await.map(Body::new);
         }
