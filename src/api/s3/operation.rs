@@ -16,6 +16,7 @@ use super::reply::Reply;
 use super::request::Request;
 use super::request::headers;
 use super::request::router::{self, Route};
+use quorate_network::http::HeaderLookup as _;
 
 /// Default size limit for a request document.
 const DEFAULT_DOCUMENT_BYTES_MAX: usize = 1 << 20;
@@ -236,12 +237,12 @@ impl Operation {
         if !self.supports_conditions() {
             headers::reject_conditions(request)?;
         }
-        if !self.uses_level() && request.headers.contains_key(headers::LEVEL_HEADER) {
+        if !self.uses_level() && request.headers.has(headers::LEVEL_HEADER) {
             return Err(S3Error::unsupported_header(headers::LEVEL_HEADER));
         }
         let creates_bucket = matches!(self, Self::CreateBucket(_));
         for name in [headers::REPLICATION_FACTOR_HEADER, headers::KV_MODE_HEADER] {
-            if !creates_bucket && request.headers.contains_key(name) {
+            if !creates_bucket && request.headers.has(name) {
                 return Err(S3Error::unsupported_header(name));
             }
         }
@@ -249,9 +250,9 @@ impl Operation {
         let names = request.headers.keys().map(http::HeaderName::as_str);
         let mut names = names.into_iter();
         let unused = names.find(|name| {
-            let private = request.header(name) == Some("private");
+            let is_private = || request.header(name) == Some("private");
             let accepts_acl = is_put_acl || creates_bucket || self.writes_object();
-            let sets_acl = acl::is_header(name) && !accepts_acl && !private;
+            let sets_acl = acl::is_header(name) && !accepts_acl && !is_private();
             let describes_object =
                 [tagging::HEADER, headers::REDIRECT_LOCATION_HEADER].contains(name);
             let appends = *name == headers::WRITE_OFFSET_HEADER;
