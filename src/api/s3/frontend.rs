@@ -210,7 +210,7 @@ impl S3Frontend {
         });
         // Report the requested consistency level if the handler reported no level, for example
         // after an error.
-        if let Some(level) = level.filter(|_| !reply.headers().contains_key(LEVEL_HEADER)) {
+        if let Some(level) = level.filter(|_| !reply.headers().contains_key(reply::LEVEL)) {
             reply::set(&mut reply, LEVEL_HEADER, &level.to_string());
         }
         if let Some(bucket) = self.shared.catalog.registry().bucket(&bucket) {
@@ -222,8 +222,8 @@ impl S3Frontend {
         if is_region_probe && reply.status() == StatusCode::FORBIDDEN {
             reply::set(&mut reply, "x-amz-bucket-region", &self.shared.region);
         }
-        reply::set(&mut reply, "x-amz-request-id", &ids.request);
-        reply::set(&mut reply, "x-amz-id-2", &ids.host);
+        reply::insert(&mut reply, reply::REQUEST_ID, &ids.request);
+        reply::insert(&mut reply, reply::HOST_ID, &ids.host);
         audit_notes::reply(name, &reply);
         record_metrics(name, &bucket, &reply, self.shared.clock.monotonic().since(started));
         self.shared.limiter.delay_rejection(reply)

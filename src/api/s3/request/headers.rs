@@ -373,6 +373,9 @@ fn text(value: &HeaderValue) -> String {
 /// Converts a value stored by [`new_object`] back to a header value. Returns `None` if it is not a
 /// valid header value.
 pub(crate) fn value(text: &str) -> Option<HeaderValue> {
+    if text.is_ascii() {
+        return HeaderValue::from_str(text).ok();
+    }
     let bytes = text.chars().map(|c| u8::try_from(u32::from(c)).ok()).collect::<Option<Vec<u8>>>();
     HeaderValue::from_bytes(&bytes.unwrap_or_else(|| text.as_bytes().to_vec())).ok()
 }
