@@ -1,6 +1,8 @@
 //! The table of S3 operations. A request is parsed completely into an [`Operation`] before its
 //! handler runs.
 
+use futures_util::future::BoxFuture;
+
 use quorate_cluster::tables::Level;
 
 use super::access::permission::{Requirement, requirement};
@@ -16,6 +18,7 @@ use super::reply::Reply;
 use super::request::Request;
 use super::request::headers;
 use super::request::router::{self, Route};
+use quorate_base::types::boxed_future;
 use quorate_network::http::HeaderLookup as _;
 
 /// Default size limit for a request document.
@@ -43,10 +46,14 @@ macro_rules! operations {
             ///
             /// # Errors
             /// Returns the error to send to the client.
-            pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
+            pub(crate) fn run(
+                self,
+                call: Call,
+                body: UnreadBody,
+            ) -> BoxFuture<'static, Result<Reply, S3Error>> {
                 // Box the future so that a small request does not allocate the state of the largest
                 // operation.
-                match self { $(Self::$name(operation) => Box::pin(operation.run(call, body)).await,)* }
+                match self { $(Self::$name(operation) => boxed_future(|| operation.run(call, body)),)* }
             }
 
             fn parse_route(route: Route, request: &Request) -> Result<Self, S3Error> {
