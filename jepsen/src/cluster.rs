@@ -395,9 +395,8 @@ impl Drop for Cluster {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-    use std::os::unix::fs::PermissionsExt;
     use std::path::PathBuf;
+    use std::process::Command;
     use std::sync::Arc;
     use std::time::Duration;
 
@@ -408,8 +407,12 @@ mod tests {
     /// Creates a fake server binary that runs the shell command `line`.
     fn fake_server(directory: &tempfile::TempDir, line: &str) -> PathBuf {
         let path = directory.path().join("fake-server");
-        fs::write(&path, format!("#!/bin/sh\n{line}\n")).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+        // A child process writes the file. If this process did, a concurrent fork by another test
+        // could inherit the open file, and executing it would fail with ETXTBSY.
+        let write = r#"printf '#!/bin/sh\n%s\n' "$0" >"$1" && chmod +x "$1""#;
+        assert!(
+            Command::new("sh").args(["-c", write, line]).arg(&path).status().unwrap().success()
+        );
         path
     }
 

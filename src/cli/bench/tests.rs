@@ -111,7 +111,7 @@ async fn bench(server: &Server, operation: &str) -> (Value, Exit) {
     let url = format!("http://{}", server.address());
     let line = format!(
         "bench {operation} --endpoint {url} --bucket b --size 5000B --keys 20 --concurrency 4 \
-         --duration 200ms --access-key-id id --secret-access-key s"
+         --duration 500ms --access-key-id id --secret-access-key s"
     );
     let args = TestCli::parse_from(line.split_whitespace()).bench;
     let report = run(args, OutputFormat::Json).await.unwrap();
