@@ -57,6 +57,7 @@ class Tab:
 
     def go(self, where=""):
         self.page.goto(f"{self.url}/console/{where}")
+        self.wait_until_loaded()
         return self
 
     def as_operator(self, token):
@@ -74,9 +75,14 @@ class Tab:
         expect(self.page.locator("header + main h1")).to_be_visible()
         return self
 
+    def wait_until_loaded(self) -> None:
+        """Waits for a page that is loading. Until then, the console shows the previous page with its controls."""
+        expect(self.page.locator("body:not(:has(dialog[open])) main[aria-busy]")).to_have_count(0)
+
     @property
     def top(self):
         """The dialog if one is open, else the page."""
+        self.wait_until_loaded()
         dialog = self.page.locator("dialog[open]")
         return dialog.last if dialog.count() else self.page
 
@@ -91,15 +97,18 @@ class Tab:
 
     def follow(self, name):
         """Clicks a link. On a narrow screen, the link to a page requires opening the menu first."""
+        self.wait_until_loaded()
         menu = self.page.get_by_role("button", name="Menu", exact=True, expanded=False)
         if menu.count() and self.page.locator("header nav a").get_by_text(name, exact=True).count():
             menu.click()
         self.page.get_by_role("link", name=name, exact=True).first.click()
 
     def type(self, label, text):
+        self.wait_until_loaded()
         self.page.get_by_label(label, exact=True).fill(text)
 
     def choose(self, label, value):
+        self.wait_until_loaded()
         self.page.get_by_label(label, exact=True).select_option(value)
 
     def row(self, table, text):
@@ -115,6 +124,7 @@ class Tab:
 
     def drop(self, *paths):
         """As from a file manager."""
+        self.wait_until_loaded()
         devtools = self.context.new_cdp_session(self.page)
         data = {"items": [], "files": [str(path) for path in paths], "dragOperationsMask": 1}
         for step in ("dragEnter", "dragOver", "drop"):

@@ -27,7 +27,9 @@ FEW_PARTITIONS = 32
 GIVEN_PORTS = collections.deque(maxlen=2000)
 # Each process of a run that is spread over several draws its ports from a range of its own.
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % 4
-PORTS = range(20000 + 2500 * WORKER, 22500 + 2500 * WORKER)
+# Nodes that start from a data fixture contact its former addresses, from port 20000 up, and would disturb other tests
+# there. Chromium blocks port 10080.
+PORTS = range(10200 + 2450 * WORKER, 12650 + 2450 * WORKER)
 # A new session parses the service models again, which takes 30 times as long as creating a client.
 # Sessions are not thread-safe, but their clients are.
 _SESSION, _SESSION_LOCK = boto3.session.Session(), threading.Lock()
@@ -393,11 +395,11 @@ class Cluster:
 
 
 def until(condition, patience, message, also=lambda: None):
-    """Asks until it holds; fails after `patience` seconds."""
+    """Polls `condition`, and returns its first true result. Fails after `patience` seconds."""
     end = time.monotonic() + patience
     while True:
-        if condition():
-            return
+        if result := condition():
+            return result
         also()
         if time.monotonic() > end:
             raise AssertionError(message())

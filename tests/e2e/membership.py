@@ -4,6 +4,7 @@ import concurrent.futures
 import json
 import shutil
 import urllib.error
+import urllib.parse
 import urllib.request
 
 import pytest
@@ -63,6 +64,26 @@ def wait_until_down(via, *nodes):
         return {node["name"] for node in status(via)["nodes"] if node["liveness"] == "down"}
 
     wait_for(via, lambda: down() == {f"n{node.number}" for node in nodes})
+
+
+def kill_and_wait(*victims: Node) -> None:
+    """Kills nodes, and waits until every survivor has noticed. Each node has its own failure detector."""
+    for node in victims:
+        node.kill()
+    nodes = victims[0].cluster.nodes
+    for survivor in filter(Node.alive, nodes):
+        wait_until_down(survivor, *(node for node in nodes if not node.alive()))
+
+
+def wait_until_replicated(node: Node, bucket: str, key: str) -> None:
+    """Waits until all replicas store the same write of an object, so that a read of any one replica finds it."""
+    path = "locate?" + urllib.parse.urlencode({"bucket": bucket, "key": key}, quote_via=urllib.parse.quote)
+
+    def replicas_agree() -> bool:
+        replicas = [it for it in admin(node, path)[1]["replicas"] if it["role"] == "owner"]
+        return all((it["holding"], it["stamp"]) == ("object", replicas[0]["stamp"]) for it in replicas)
+
+    until(replicas_agree, PATIENCE, lambda: str(admin(node, path)))
 
 
 def wait_until_healthy(node, patience=PATIENCE):

@@ -1,6 +1,7 @@
 """Sloppy buckets: writable while owners are away, equal again soon after they are back."""
 
 import concurrent.futures
+import functools
 import json
 import secrets
 import shutil
@@ -8,10 +9,11 @@ import time
 
 import botocore.exceptions
 
-from cluster import until
+from cluster import FEW_PARTITIONS, until
 from content import KIB, data
 from kv import Kv
 from membership import wait_until_down
+from site_pair import read
 
 WRITES = 2_500
 WRITERS = 16
@@ -38,7 +40,7 @@ def owners_agree(node, bucket, keys):
 
 
 def test_any_two_owners_may_die_and_nothing_acknowledged_is_lost(new_cluster):
-    cluster = new_cluster(5)
+    cluster = new_cluster(5, partitions=FEW_PARTITIONS)
     first = cluster.nodes[0]
     first.cli("bucket", "create", "sloppy", "--level", "eventual", "--owner", cluster.key[0])
     until(
@@ -63,11 +65,14 @@ def test_any_two_owners_may_die_and_nothing_acknowledged_is_lost(new_cluster):
     written = time.monotonic() - begun
     assert hints(first) > 0
     for number in range(0, WRITES, 97):
-        read = clients[number % 3].get_object(Bucket="sloppy", Key=f"k{number:05d}")["Body"].read()
-        assert read == body + b"%d" % number
+        # At the level eventual, a read may miss a write that is still being replicated.
+        get = functools.partial(read, clients[number % 3], "sloppy", f"k{number:05d}")
+        found = until(get, 60, cluster.tails)
+        assert found == body + b"%d" % number
 
     for node in cluster.nodes[1:3]:
         node.start(wait="ready")
+    cluster.wait_until_connected()
     back = time.monotonic()
     until(lambda: hints(first) == 0, 60, lambda: first.cli("hints").stdout)
     drained = time.monotonic() - back
@@ -75,6 +80,8 @@ def test_any_two_owners_may_die_and_nothing_acknowledged_is_lost(new_cluster):
     until(lambda: owners_agree(first, "sloppy", sample), 60, lambda: "owners differ")
     equal = time.monotonic() - back
     print(f"{WRITES} writes in {written:.1f} s; hints gone after {drained:.1f} s, equal {equal:.1f} s")
+    # A listing at the level eventual reads one replica, so all keys must have converged, and not only the sample.
+    first.cli("repair", "start", "--wait")
     listed = 0
     for page in cluster.nodes[1].s3().get_paginator("list_objects_v2").paginate(Bucket="sloppy"):
         listed += len(page.get("Contents", []))
@@ -98,6 +105,7 @@ def test_values_of_both_sides_stand_side_by_side_when_all_are_back(new_cluster):
     )
     for node in nodes[:2]:
         node.start(wait="ready")
+    cluster.wait_until_connected()
 
     def both(node):
         """What it has to say of both values; 503 while it has not heard of the other side."""
@@ -152,6 +160,7 @@ def test_a_wiped_node_is_refilled_while_the_others_serve(new_cluster):
 
     until(served_and_healthy, 90, lambda: cluster.nodes[0].cli("status", check=False).stdout)
     assert served > 0
+    cluster.wait_until_connected()
     # Whole again: it alone has the bytes now, and one other the rows that agree.
     cluster.nodes[1].kill()
     shutil.rmtree(cluster.nodes[1].data_dir / "segments")

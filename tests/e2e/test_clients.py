@@ -175,7 +175,7 @@ def test_an_expectation_that_gets_no_hundred_ends_its_connection(cluster, bucket
     headers = {"host": f"127.0.0.1:{node.s3_port}", "expect": "100-continue"}
     headers = sign("PUT", f"/{bucket}/k", headers, b"", cluster.key)
     if what == "refused":
-        headers["authorization"] = headers["authorization"][:-4] + "0000"
+        headers["authorization"] = headers["authorization"][:-64] + "0" * 64
     headers["content-length"] = "0" if what == "empty" else "5"
     lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
     with socket.create_connection(("127.0.0.1", node.s3_port), timeout=5) as peer:

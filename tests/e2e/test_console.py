@@ -29,6 +29,7 @@ from refusals import refused
 from replicas import add_target, new_bucket, replicate, rule
 from site_pair import SitePair
 from test_availability import owners_agree
+from test_quotas import wait_until_counted
 
 IS_HEAVY = os.environ.get("E2E_HEAVY") == "1"
 KEYS = int(os.environ.get("E2E_CONSOLE_KEYS", 1_000_000 if IS_HEAVY else 5_000))
@@ -364,9 +365,10 @@ def test_an_upload_that_goes_on_sends_again_what_has_changed(owner, s3, bucket, 
     assert parts == ["1"]
 
 
-def test_customer_keys_are_blocked_and_open_uploads_are_shown(owner, s3, bucket):
+def test_customer_keys_are_blocked_and_open_uploads_are_shown(owner, cluster, s3, bucket):
     upload = s3.create_multipart_upload(Bucket=bucket, Key="k")["UploadId"]
     s3.upload_part(Bucket=bucket, Key="k", UploadId=upload, PartNumber=1, Body=b"part")
+    wait_until_counted(cluster.nodes[0], bucket, "4 B in 1 part")
     owner.go(at("settings", bucket=bucket, setting="encryption")).sees("1 incomplete upload, 4 B")
 
     owner.choose("Customer-provided keys (SSE-C)", "SSE-C")
@@ -379,7 +381,11 @@ def test_customer_keys_are_blocked_and_open_uploads_are_shown(owner, s3, bucket)
     expect(owner.page.get_by_label("Customer-provided keys (SSE-C)")).to_have_value("SSE-C")
 
 
-def test_a_deleted_object_and_an_old_version_are_restored(owner, s3, bucket):
+def test_a_deleted_object_and_an_old_version_are_restored(new_tab, new_cluster):
+    # The page loads the usage once after the bucket was emptied, so no replica may lag behind.
+    (node,) = new_cluster(1).nodes
+    owner, s3 = new_tab(node.admin_url).as_owner(node.cluster.key), node.s3()
+    bucket = new_bucket(s3)
     owner.go(at("settings", bucket=bucket, setting="versions")).choose("Versioning", "Enabled")
     owner.press("Save")
     owner.sees("Bucket versioning saved")

@@ -54,8 +54,7 @@ def finding(via, code):
         status = json.loads(via.cli("status", "-o", "json", check=False).stdout)
         return [one for one in status["health"]["findings"] if one["code"] == code]
 
-    until(found, 15, lambda: via.cli("status", check=False).stdout)
-    return found()[0]
+    return until(found, 30, lambda: via.cli("status", check=False).stdout)[0]
 
 
 def fill(node, count):

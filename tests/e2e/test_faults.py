@@ -211,6 +211,7 @@ def test_flipped_bytes_on_one_disk_are_found_and_never_served(new_cluster):
     cluster = new_cluster(3)
     bodies = fill(cluster)
     node = cluster.nodes[1]
+    until(lambda: sum(path.stat().st_size for path in segments(node)) >= sum(map(len, bodies.values())), 60, node.tail)
     node.stop()
     path = segments(node)[0]
     size = path.stat().st_size
@@ -223,6 +224,7 @@ def test_flipped_bytes_on_one_disk_are_found_and_never_served(new_cluster):
             file.write(bytes([byte[0] ^ 0x40]))
 
     node.start(wait="ready")
+    cluster.wait_until_connected()
     for _ in range(2):
         read_all(cluster, bodies)
 

@@ -17,7 +17,7 @@ from membership import (
     wait_until_moved,
 )
 
-CONFIG = '[repair]\nout_after = "2s"\nin_after = "2s"\nrebuild_after = "1s"\n\n[classes.STANDARD_IA]\ncode = "2+1"\n'
+CONFIG = '[repair]\nout_after = "5s"\nin_after = "2s"\nrebuild_after = "1s"\n\n[classes.STANDARD_IA]\ncode = "2+1"\n'
 
 
 def member(via, name):
@@ -38,7 +38,7 @@ def test_redundancy_is_restored_and_the_returning_node_resurrects_nothing(small_
     # Maintenance holds self-healing off, and the status explains why.
     first.cli("node", "maintenance", "n4", "--for", "2h")
     fourth.kill()
-    wait_for(first, lambda: (member(first, "n4")["down_seconds"] or 0) >= 4)
+    wait_for(first, lambda: (member(first, "n4")["down_seconds"] or 0) >= 7)
     assert member(first, "n4")["hold"] == "maintenance"
     assert "it is not marked out because it is in maintenance" in findings(first)["NODE_DOWN"]["summary"]
     assert "DOWN, maintenance" in first.cli("status").stdout
@@ -59,8 +59,7 @@ def test_redundancy_is_restored_and_the_returning_node_resurrects_nothing(small_
     third.kill()
     wait_until_down(first, third, fourth)
     assert read_all(first, "data", bodies) == {200}
-    wait_for(first, lambda: "HEALING_BLOCKED" in findings(first))
-    assert "there is no spare node" in findings(first)["HEALING_BLOCKED"]["summary"]
+    wait_for(first, lambda: "there is no spare node" in findings(first).get("HEALING_BLOCKED", {}).get("summary", ""))
     # One member is blocked, and the other is both out and written off.
     wait_for(first, lambda: first.metric("quorate_healing_members") == 3)
 
@@ -72,6 +71,7 @@ def test_redundancy_is_restored_and_the_returning_node_resurrects_nothing(small_
     wait_until_moved(first)
     wait_until_healthy(first)
 
+    cluster.wait_until_connected()
     assert sum("n4" in names for names in replica_names(first)) >= 20
     assert [plan["what"] for plan in admin(first, "layout")[1]["history"]] == [["mark n4 out"], ["take n4 in"]]
     for node in (first, fourth):

@@ -509,6 +509,7 @@ def test_nothing_acknowledged_is_lost_when_writers_on_both_sides_cannot_see_each
         put_until_done(Kv(cluster.nodes[up]), value, context)
         acknowledged.add(value)
         cluster.nodes[down].start(wait="ready")
+        cluster.wait_until_connected()
 
     for node in cluster.nodes:
         answers = []

@@ -11,7 +11,7 @@ import time
 import pytest
 from botocore.exceptions import ClientError
 
-from cluster import until
+from cluster import FEW_PARTITIONS, until
 from iam_accounts import Account, allow, deny
 from kv import Kv
 from membership import admin
@@ -146,8 +146,9 @@ def test_a_content_type_that_cannot_be_stored_does_not_fail_the_write(apis, stor
 
 
 def test_identical_siblings_are_merged(apis, bucket):
+    # A replica merges only the siblings that it has received.
     for number in range(20):
-        written = apis[number % 3].put(bucket, "k", b"same")
+        written = apis[number % 3].put(bucket, "k", b"same", level="all")
         assert (written.status, written.siblings) == (204, 1)
 
     assert apis[0].get(bucket, "k").body == b"same"
@@ -198,7 +199,7 @@ def test_the_quota_counts_a_sibling_that_a_conditional_write_leaves(cluster, api
 
 
 def test_expired_keys_do_not_prevent_the_deletion_of_a_bucket(s3, apis, store):
-    expires = int(apis[0].put(store, "k", b"v", headers={"x-quorate-ttl": "1"}).headers["x-quorate-expires"])
+    expires = int(apis[0].put(store, "k", b"v", headers={"x-quorate-ttl": "3"}).headers["x-quorate-expires"])
     # Reading the key would delete it. The margin covers a node's error in measuring the clocks of its peers.
     until(lambda: time.time() * 1000 > expires + 500, 30, lambda: "the expiry time is too late")
 
@@ -231,9 +232,10 @@ def test_an_expired_key_is_absent_and_is_reclaimed_without_a_request(cluster, ap
     for ttl in ["0", "-1", "1.5", "x", "9" * 30]:
         assert code(apis[0].put(store, "k", b"v", headers={"x-quorate-ttl": ttl})) == (400, "invalid_request")
     fill(apis[0], store, [put(name, ttl=1) for name in ("read", "scanned", "untouched/1")])
-    tag = apis[0].put(store, "renewed", b"v", headers={"x-quorate-ttl": "1"}).headers["etag"]
-    assert update(apis[0], store, "set", {"x-quorate-ttl": "1"}, add="a").status == 200
-    time.sleep(2)
+    # The responses describe these keys only if they have not expired during the write.
+    tag = apis[0].put(store, "renewed", b"v", headers={"x-quorate-ttl": "3"}).headers["etag"]
+    assert update(apis[0], store, "set", {"x-quorate-ttl": "3"}, add="a").status == 200
+    time.sleep(4)
 
     assert apis[1].get(store, "read").status == 404
     assert apis[2].put(store, "renewed", b"v", headers={"if-match": tag}).status == 412
@@ -347,13 +349,17 @@ def test_scans_in_both_directions_cross_the_ranges_of_split_shards(new_cluster):
             assert found == sorted(expected, reverse=reverse), (query, reverse)
 
 
-def test_a_scan_with_values_does_not_read_each_key_again(cluster, apis, store):
-    fill(apis[0], store, [put(f"{n:03}", bytes(1024)) for n in range(200)])
-    list(pages(apis[0], store, limit=1000))
+def test_a_scan_with_values_does_not_read_each_key_again(new_cluster, mode):
+    # In the shared cluster, the metric also counts the background work that other tests have left behind.
+    cluster = new_cluster(3, partitions=FEW_PARTITIONS)
+    api, store = Kv(cluster.nodes[0]), create_bucket(cluster, mode)
+    fill(api, store, [put(f"{n:03}", bytes(1024)) for n in range(200)])
+    cluster.nodes[0].cli("repair", "start", "--wait")
+    list(pages(api, store, limit=1000))
     before = total(cluster, "quorate_quorum_reads_total")
 
     for reverse in ("false", "true"):
-        assert sum(map(len, pages(apis[0], store, limit=1000, values="true", reverse=reverse))) == 200
+        assert sum(map(len, pages(api, store, limit=1000, values="true", reverse=reverse))) == 200
 
     assert total(cluster, "quorate_quorum_reads_total") - before < 100
 

@@ -41,7 +41,9 @@ def test_waiting_reads_fail_when_their_node_loses_its_peers(new_cluster: Any) ->
     node, *peers = cluster.nodes
     api = Kv(node, timeout=90)
     strong, siblings = create_bucket(cluster, "strong"), create_bucket(cluster, "siblings")
-    tags = {bucket: api.put(bucket, "k", b"v").headers["etag"] for bucket in (strong, siblings)}
+    # The read at the level eventual must find the value on whichever replica it asks.
+    levels = {strong: "strong", siblings: "all"}
+    tags = {bucket: api.put(bucket, "k", b"v", level=level).headers["etag"] for bucket, level in levels.items()}
     cases = [(strong, "strong", 60), (strong, "strong", 3), (siblings, "quorum", 60), (siblings, "eventual", 60)]
 
     with ThreadPoolExecutor(len(cases)) as pool:

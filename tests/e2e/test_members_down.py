@@ -2,9 +2,9 @@
 
 from kv import Kv
 from membership import (
+    kill_and_wait,
     small_cluster,  # noqa: F401 - a fixture
     wait_for,
-    wait_until_down,
 )
 
 # ruff: noqa: F811 - tests name the imported fixture as a parameter
@@ -31,9 +31,7 @@ def test_purges_and_bucket_changes_continue_while_two_members_are_down(small_clu
         for key in keys:
             client.put_object(Bucket=bucket, Key=key, Body=b"text")
     assert kv.put("values", "key", b"value").status < 300
-    for node in down:
-        node.kill()
-    wait_until_down(first, *down)
+    kill_and_wait(*down)
 
     for bucket in buckets:
         client.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key} for key in keys]})
@@ -49,6 +47,7 @@ def test_purges_and_bucket_changes_continue_while_two_members_are_down(small_clu
 
     for node in down:
         node.start(wait="ready")
+    cluster.wait_until_connected()
     wait_for(first, lambda: purged(first) > len(buckets) * len(keys), 60)
     for node in down:
         assert all(node.s3().list_objects_v2(Bucket=bucket)["KeyCount"] == 0 for bucket in buckets)

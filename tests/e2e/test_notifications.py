@@ -69,8 +69,7 @@ def wait_for_finding(node, code, name):
         status = json.loads(node.cli("status", "-o", "json", check=False).stdout)
         return [it for it in status["health"]["findings"] if it["code"] == code and name in it["summary"]]
 
-    until(findings, DELIVERY_SECONDS, lambda: node.cli("status", check=False).stdout)
-    return findings()[0]
+    return until(findings, DELIVERY_SECONDS, lambda: node.cli("status", check=False).stdout)[0]
 
 
 def test_each_kind_of_write_has_its_event(cluster, node, s3, hook):

@@ -10,7 +10,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from cluster import until
 from content import KIB, MIB, data
-from membership import destroy, findings, small_cluster, wait_for  # noqa: F401 - small_cluster is a fixture
+from membership import destroy, findings, kill_and_wait, small_cluster, wait_for  # noqa: F401 - small_cluster is a fixture
 
 PATIENCE = 180
 CODED = '[classes.STANDARD_IA]\ncode = "4+2"\n'
@@ -62,13 +62,13 @@ def test_unreadable_fragments_are_critical_although_every_quorum_is_up(small_clu
         client.put_object(Bucket="coded", Key=key, Body=body, StorageClass="STANDARD_IA")
     await_codes(first, lambda found: not found)
 
-    cluster.nodes[5].kill()
+    kill_and_wait(cluster.nodes[5])
     await_codes(first, lambda found: "OBJECTS_DEGRADED" in found)
     assert first.cli("status", check=False).returncode == 3
     assert listed(first, "degraded") == set(objects)
     assert statuses(client, "coded", objects) == {404: set(), 503: set()}
 
-    cluster.nodes[4].kill()
+    kill_and_wait(cluster.nodes[4])
     await_codes(first, lambda found: "OBJECTS_UNREADABLE" in found)
     assert first.cli("status", check=False).returncode == 4
     assert statuses(client, "coded", objects)[503] == listed(first, "unreadable") == set(objects)
@@ -80,6 +80,8 @@ def test_unreadable_fragments_are_critical_although_every_quorum_is_up(small_clu
     for node in cluster.nodes[4:]:
         node.start()
     await_codes(first, lambda found: not found)
+    cluster.wait_until_connected()
+    wait_for(first, lambda: report(first, "status")["objects"]["complete"])
     assert report(first, "status")["objects"] == {
         "examined": 3, "degraded": 0, "unreadable": 0, "lost": 0, "complete": True,
     }  # fmt: skip
@@ -99,6 +101,7 @@ def test_the_recovery_procedure_restores_every_object_and_clears_the_findings(sm
     cluster.nodes[2].start(rebuild=True)
     await_codes(first, lambda found: "DATA_LOST" in found and not found & {"REBUILDING", "NO_VOTE", "NODE_DOWN"})
 
+    cluster.wait_until_connected()
     failed = statuses(client, "single", objects)
     assert failed[404] or failed[503]
     assert listed(first, "lost") == failed[503]

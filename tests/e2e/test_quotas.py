@@ -1,7 +1,5 @@
 """Quotas of buckets and owners, in bytes and objects."""
 
-import time
-
 import pytest
 
 from cluster import Node, until
@@ -59,13 +57,15 @@ def test_all_gateways_heed_a_number_of_objects(cluster, clients, bucket):
     limit(cluster, bucket, "--max-objects", "5")
     for number in range(5):
         clients[number % 3].put_object(Bucket=bucket, Key=f"{number}", Body=b"x")
-    time.sleep(0.6)
+    wait_until_counted(cluster.nodes[1], bucket, "in 5 objects")
     until(lambda: not fits(clients[1], bucket, "more", b"x"), 20, lambda: "the quota is not kept")
     clients[0].delete_object(Bucket=bucket, Key="more")
 
     for _ in range(2):
         clients[2].delete_object(Bucket=bucket, Key="0")
+        wait_until_counted(cluster.nodes[2], bucket, "in 4 objects")
         clients[2].put_object(Bucket=bucket, Key="0", Body=b"y")
+        wait_until_counted(cluster.nodes[2], bucket, "in 5 objects")
     # It may go by a count of some seconds ago.
     until(lambda: not fits(clients[2], bucket, "other", b"x"), 20, lambda: "the quota is not kept")
 
@@ -79,6 +79,7 @@ def test_each_version_counts_and_so_do_uploads_when_they_are_completed(cluster, 
     with refused("QuotaExceeded", status=403):
         s3.put_object(Bucket=bucket, Key="k", Body=b"3")
     s3.delete_object(Bucket=bucket, Key="k", VersionId=first)
+    wait_until_counted(cluster.nodes[0], bucket, "in 1 object")
 
     where = {"Bucket": bucket, "Key": "big"}
     upload = s3.create_multipart_upload(**where)["UploadId"]

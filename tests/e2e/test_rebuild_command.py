@@ -71,6 +71,7 @@ def test_an_approval_rebuilds_one_member_once(cluster):
         return not any(code in status for code in ("REBUILDING", "NO_VOTE", "NODE_DOWN", "CRITICAL"))
 
     until(is_rebuilt, 300, lambda: first.cli("status", check=False).stdout)
+    cluster.wait_until_connected()
     first.kill()
     for key, body in BODIES.items():
         assert third.s3().get_object(Bucket="kept", Key=key)["Body"].read() == body

@@ -9,6 +9,7 @@ import pytest
 
 from cluster import Node, until
 from content import MIB, data, digest
+from membership import wait_until_replicated
 
 COLD = "STANDARD_IA"
 SIZE = MIB + 300_000
@@ -113,6 +114,8 @@ def store_every_kind(cluster):
         put(client, bucket, "sse-s3", ServerSideEncryption="AES256")
         put(secure, bucket, "sse-c", **CUSTOMER_KEY)
         reads += [(bucket, "plain", {}), (bucket, "sse-s3", {}), (bucket, "sse-c", CUSTOMER_KEY)]
+    for bucket, key, _ in reads:
+        wait_until_replicated(cluster.nodes[0], bucket, key)
     parts = [data("first", 5 * MIB), data("short last", 1000)]
     client.complete_multipart_upload(**upload_parts(client, "level-quorum", "multipart", parts))
     reads.append(("level-quorum", "multipart", {}))

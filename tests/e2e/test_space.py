@@ -92,8 +92,9 @@ def test_the_room_of_overwritten_and_deleted_objects_comes_back(new_cluster):
     puts(client, bodies)
     abort_an_upload(client)
     bodies["made"] = complete_an_upload(client)
-    full = min(used(node) for node in cluster.nodes)
-    assert full > 60 * MIB, "the bytes are in the segments"
+    # The bound below applies to the fullest node. The third replica may still be receiving data.
+    full = max(used(node) for node in cluster.nodes)
+    until(lambda: min(map(used, cluster.nodes)) > 60 * MIB, 60, lambda: f"segments lack data: {figures(cluster)}")
 
     numbered = [key for key in bodies if key != "made"]
     overwritten = {key: data(f"second {key}", 50 * KIB) for key in numbered[::3]}
@@ -146,6 +147,7 @@ def test_what_a_node_missed_comes_to_it_and_is_as_good_as_what_the_others_have(n
         lose_segments(node)
     for node in (first, second):
         node.wait("ready")
+    cluster.wait_until_connected()
     reads(third, bodies)
 
 
@@ -167,6 +169,7 @@ def test_a_damaged_chunk_is_mended_once_it_was_read(new_cluster):
                 file.write(bytes([byte[0] ^ 1]))
 
     third.start(wait="ready")
+    cluster.wait_until_connected()
     reads(third, bodies)
 
     assert third.metric("quorate_store_damaged_reads_total") > 0
@@ -183,6 +186,7 @@ def test_a_damaged_chunk_is_mended_once_it_was_read(new_cluster):
         lose_segments(node)
     for node in (first, second):
         node.wait("ready")
+    cluster.wait_until_connected()
     reads(third, bodies)
 
 
@@ -224,7 +228,7 @@ def test_what_a_dead_gateway_had_written_is_freed(new_cluster):
 
 
 def at_level(level):
-    """Names the level of a bucket that is created."""
+    """Returns a boto3 hook that sets the level of a request, or of the bucket that the request creates."""
     return lambda request, **_: request.headers.add_header("x-quorate-level", level)
 
 
@@ -254,6 +258,7 @@ def test_bytes_are_kept_for_owners_that_are_away_and_brought_to_them(small_clust
         node.start(wait=None)
     for node in away:
         node.wait("ready")
+    cluster.wait_until_connected()
     size = sum(len(body) for body in bodies.values())
     until(
         lambda: sum(node.metric("quorate_hints") for node in there) == 0

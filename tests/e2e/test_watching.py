@@ -16,9 +16,11 @@ from minio import Minio
 
 from cluster import until
 from iam_accounts import Account, allow, deny
+from membership import wait_until_replicated
 from minio_clients import MC, Shell
 from programs import stored
 from refusals import send, sign
+from test_space import at_level
 
 CREATED, REMOVED, ACCESSED = "s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:ObjectAccessed:*"
 PATIENCE = 30
@@ -91,11 +93,18 @@ class Listener(contextlib.AbstractContextManager):
 @pytest.mark.parametrize("level", ["strong", "eventual"])
 def test_every_operation_through_another_node_is_reported_in_order(cluster, level):
     bucket, s3 = new_bucket(cluster, level), cluster.nodes[1].s3(user_agent_extra="watched/1")
+    if level == "eventual":
+        # The next request of the upload reads the rows that these two write. Neither of them has an event.
+        for operation in ("CreateMultipartUpload", "UploadPart"):
+            s3.meta.events.register(f"before-sign.s3.{operation}", at_level("all"))
     with Listener(cluster.nodes[0], bucket, [CREATED, REMOVED, ACCESSED]) as listener:
         put = s3.put_object(
             Bucket=bucket, Key="a b/é+", Body=b"12345", ContentType="text/x", Metadata={"colour": "red"}
         )
+        # At the level eventual, a read may miss a write until every replica has it.
+        wait_until_replicated(cluster.nodes[1], bucket, "a b/é+")
         s3.copy_object(Bucket=bucket, Key="copy", CopySource=f"{bucket}/a b/é+")
+        wait_until_replicated(cluster.nodes[1], bucket, "copy")
         s3.get_object(Bucket=bucket, Key="copy")["Body"].read()
         s3.head_object(Bucket=bucket, Key="copy")
         s3.put_object_tagging(Bucket=bucket, Key="copy", Tagging={"TagSet": [{"Key": "k", "Value": "v"}]})
@@ -103,6 +112,7 @@ def test_every_operation_through_another_node_is_reported_in_order(cluster, leve
         upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
         part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"1")["ETag"]}
         s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
+        wait_until_replicated(cluster.nodes[1], bucket, "parts")
         assert send(cluster.nodes[1], "GET", f"/{bucket}/missing")[0] == 404
         s3.delete_object(Bucket=bucket, Key="copy")
         s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "parts"}]})

@@ -311,15 +311,16 @@ def test_cors_rules_apply(site):
 
 def test_the_audit_log_has_one_event_for_each_visit(node, site):
     site.configure(WITH_ERROR_PAGE)
-    for path in ("/docs", "/missing", "/last"):
-        site.visit(path)
 
     def visits():
         events = [json.loads(line) for line in node.audit_log.read_text().split("\n")[:-1]]
         events = [event for event in events if event["api"] == "website" and event.get("bucket") == site.name]
         return [(event["key"], event["status"], event.get("error")) for event in events]
 
-    until(lambda: len(visits()) >= 3, 30, lambda: f"the visits are not logged: {visits()}")
+    # A visit is logged after its response, so the next connection could overtake it.
+    for count, path in enumerate(("/docs", "/missing", "/last"), 1):
+        site.visit(path)
+        until(lambda count=count: len(visits()) >= count, 30, lambda: f"the visits are not logged: {visits()}")
     assert visits() == [("docs", 302, None), ("missing", 404, "NoSuchKey"), ("last", 404, "NoSuchKey")]
 
 
