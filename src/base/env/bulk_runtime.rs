@@ -26,6 +26,10 @@ thread_local! {
     static IS_BULK_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
+pub(super) fn is_bulk_thread() -> bool {
+    IS_BULK_THREAD.get()
+}
+
 /// The bulk runtime, with one thread per core. Dropping it cancels its tasks. Drop it before the
 /// main runtime, and outside of any async context.
 pub struct BulkThreads(Runtime);

@@ -10,6 +10,7 @@
 mod bulk_runtime;
 mod clock;
 mod cpu;
+mod deferred_wake;
 mod entropy;
 mod future_set;
 pub mod log;
@@ -24,6 +25,7 @@ mod workers;
 pub use bulk_runtime::BulkThreads;
 pub use clock::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
 pub use cpu::{UnsupportedCpu, check_cpu};
+pub use deferred_wake::wake_deferred;
 pub use entropy::Entropy;
 pub use future_set::FutureSet;
 pub use real::{OsClock, OsEntropy, TokioTasks};

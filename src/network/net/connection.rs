@@ -1,15 +1,18 @@
 //! A QUIC connection to an authenticated peer. It sends requests and matches responses to their
 //! callers.
 //!
-//! A lane is a long-lived stream shared by many callers. Its writer task sends queued frames in
-//! batches. Opening one stream per request would cost four times as much CPU.
+//! A lane is a long-lived stream shared by many callers. Opening one stream per request would cost
+//! four times as much CPU.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::select;
 use parking_lot::Mutex;
 use quinn::Connection;
 use tokio::sync::{mpsc, oneshot};
@@ -17,6 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::connection_manager::{ConnectionManager, canonical_address};
 use super::endpoint::ConnectionClass;
 use super::frame::{FrameKind, Header};
+use super::lane_writer::{LANE_QUEUE_CAPACITY, Lane, LaneWriter, write_frames};
 use super::metrics;
 use super::peer::Peer;
 use super::stream::{Frame, StreamReadError, StreamReader, StreamWriter, code, pack, wrap_stream};
@@ -27,10 +31,6 @@ use quorate_base::types::NodeId;
 
 /// Number of lanes per connection. With several lanes, one lost packet does not stall all requests.
 const LANES: usize = 3;
-/// Capacity of a lane's send queue, in frames. When it is full, callers wait until their deadline.
-const LANE_QUEUE_CAPACITY: usize = 128;
-/// Maximum number of frames per write.
-const BATCH_FRAMES_MAX: usize = 64;
 /// Maximum size of a message on a lane, in bytes. Larger messages use a dedicated stream.
 pub(super) const LANE_BYTES_MAX: usize = 32 << 10;
 
@@ -45,6 +45,7 @@ pub(super) struct PeerConnection {
     pub(super) connection: Connection,
     pub(super) class: ConnectionClass,
     pub(super) tcp_pool: BulkTcpPool,
+    pub(super) writer: LaneWriter,
     lanes: Vec<mpsc::Sender<Frame>>,
     /// Pending calls by request id. `None` after the connection has closed.
     pending: Mutex<Option<BTreeMap<u64, oneshot::Sender<Response>>>>,
@@ -66,21 +67,22 @@ impl PeerConnection {
             ConnectionClass::Control => "control",
             ConnectionClass::Bulk => "bulk",
         };
+        let (writer, new_lanes) = LaneWriter::new();
         let link = Arc::new(Self {
             manager: Arc::clone(manager),
             peer,
             connection,
             class,
             tcp_pool: BulkTcpPool::new(),
+            writer,
             lanes,
             pending: Mutex::new(Some(BTreeMap::new())),
             next_id: AtomicU64::new(1),
             _open_guard: metrics::OpenConnectionGuard::new(name),
         });
-        for queue in queues {
-            let lane = run_lane(Arc::clone(&link), queue);
-            link.spawn("peer lane", lane);
-        }
+        let lanes =
+            queues.into_iter().map(|queue| run_lane(Arc::clone(&link), queue).boxed()).collect();
+        link.spawn("peer lane writer", run_writer(Arc::clone(&link), lanes, new_lanes));
         link
     }
 
@@ -110,7 +112,8 @@ impl PeerConnection {
     ) -> Result<Message, PeerError> {
         let mut waiter = self.register_call()?;
         let frame = self.frame(FrameKind::Request, service, waiter.id, deadline, request);
-        let lane = &self.lanes[waiter.id as usize % LANES];
+        // The requests of one batch share a lane, so that the peer reads them together.
+        let lane = &self.lanes[self.writer.passes() % LANES];
         let clock = &*self.manager.clock;
         if let Err(error) = lane.try_send(frame) {
             let mpsc::error::TrySendError::Full(frame) = error else {
@@ -122,6 +125,7 @@ impl PeerConnection {
                 None => return Err(self.unreachable("the send queue is full")),
             }
         }
+        self.writer.schedule();
         match timeout_at(clock, deadline, &mut waiter.response).await {
             Some(Ok(response)) => self.response_result(response),
             Some(Err(_)) => Err(self.lost("")),
@@ -295,24 +299,23 @@ impl Drop for PendingCall<'_> {
     }
 }
 
-/// Runs one lane until the connection closes.
+/// Writes all lanes until the connection closes.
+async fn run_writer(link: Arc<PeerConnection>, lanes: Vec<Lane>, new_lanes: mpsc::Receiver<Lane>) {
+    select(pin!(link.connection.closed()), pin!(link.writer.run(lanes, new_lanes))).await;
+}
+
+/// Opens one lane and writes its requests.
 async fn run_lane(link: Arc<PeerConnection>, mut queue: mpsc::Receiver<Frame>) {
-    let connection = link.connection.clone();
-    let closed = std::pin::pin!(connection.closed());
-    let lane = std::pin::pin!(async {
-        // The stream is opened for the first frame, so an unused lane costs the peer nothing.
-        let Some(first) = queue.recv().await else { return };
-        let Ok((send, receive)) = link.connection.open_bi().await else { return };
-        let writer = StreamWriter::new(send);
-        writer.prioritize();
-        let responses = read_responses(Arc::clone(&link), StreamReader::new(receive));
-        link.spawn("peer lane answers", responses);
-        write_frames(Some(first), &mut queue, writer).await;
-        // Close the connection, because a failed lane would otherwise discard requests
-        // indefinitely.
-        link.connection.close(code::ABORTED, b"a lane broke");
-    });
-    futures_util::future::select(closed, lane).await;
+    // The stream is opened for the first frame, so an unused lane costs the peer nothing.
+    let Some(first) = queue.recv().await else { return };
+    let Ok((send, receive)) = link.connection.open_bi().await else { return };
+    let writer = StreamWriter::new(send);
+    writer.prioritize();
+    let responses = read_responses(Arc::clone(&link), StreamReader::new(receive));
+    link.spawn("peer lane answers", responses);
+    write_frames(Some(first), queue, writer).await;
+    // Close the connection, because a failed lane would otherwise discard requests indefinitely.
+    link.connection.close(code::ABORTED, b"a lane broke");
 }
 
 async fn read_responses(link: Arc<PeerConnection>, mut reader: StreamReader) {
@@ -343,22 +346,4 @@ async fn read_response(
         drop(waiter.send((header.kind, message)));
     }
     Ok(true)
-}
-
-/// Writes queued frames in batches until the queue closes or the stream fails.
-pub(super) async fn write_frames(
-    first: Option<Frame>,
-    queue: &mut mpsc::Receiver<Frame>,
-    mut writer: StreamWriter,
-) {
-    let mut batch: Vec<Frame> = first.into_iter().collect();
-    loop {
-        if batch.is_empty() && queue.recv_many(&mut batch, BATCH_FRAMES_MAX).await == 0 {
-            return writer.finish();
-        }
-        let mut chunks = pack(batch.drain(..));
-        if writer.write(&mut chunks).await.is_err() {
-            return;
-        }
-    }
 }

@@ -29,6 +29,21 @@ static BYTES: LazyLock<IntCounterVec> = LazyLock::new(|| {
 static BYTES_OUT: LazyLock<IntCounter> = LazyLock::new(|| BYTES.with_label_values(&["out"]));
 static BYTES_IN: LazyLock<IntCounter> = LazyLock::new(|| BYTES.with_label_values(&["in"]));
 
+static BATCHES: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_peer_batches_total",
+        "Number of batches of small requests or responses sent to peers.",
+    )
+});
+
+static BATCHED_MESSAGES: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_peer_batched_messages_total",
+        "Number of small requests and responses sent to peers. Divide it by the number of batches \
+         to get the mean batch size.",
+    )
+});
+
 static CONNECTIONS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     metrics::gauges(
         "quorate_peer_connections",
@@ -104,6 +119,11 @@ pub(super) fn record_call(
     };
     let service = service.0.to_string();
     CALLS.with_label_values(&[service.as_str(), result]).observe(elapsed.as_secs_f64());
+}
+
+pub(super) fn record_batch(messages: usize) {
+    BATCHES.inc();
+    BATCHED_MESSAGES.inc_by(messages as u64);
 }
 
 pub(super) fn record_sent(bytes: usize) {

@@ -51,6 +51,7 @@ mod runtime;
 mod bulk;
 mod connection;
 mod connection_manager;
+mod lane_writer;
 mod large_call;
 mod peer;
 mod quic;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::bulk::serve_bulk;
-use super::connection::{LANE_BYTES_MAX, PeerConnection, build_frame, write_frames};
+use super::connection::{LANE_BYTES_MAX, PeerConnection, build_frame};
 use super::connection_manager::{GossipPacket, canonical_address};
 use super::frame::{FRAME_BYTES_MAX, FrameKind, Header};
 use super::metrics;
@@ -16,9 +16,6 @@ use super::stream::{
 };
 use super::transport::{HandlerError, Message, RequestContext};
 
-/// Capacity of the response queue of a lane (a stream that many requests share). When the queue is
-/// full, handlers wait while holding their permits.
-const RESPONSE_QUEUE_CAPACITY: usize = 128;
 /// Maximum size of a small request, in bytes. Larger requests need a dedicated stream and count
 /// against the peer's memory budget.
 pub(super) const SMALL_BYTES_MAX: usize = 64 << 10;
@@ -131,9 +128,7 @@ async fn serve_lane(
     mut reader: StreamReader,
 ) -> Result<(), StreamReadError> {
     writer.prioritize();
-    let (responses, mut queue) = mpsc::channel(RESPONSE_QUEUE_CAPACITY);
-    let write_task = async move { write_frames(None, &mut queue, writer).await };
-    link.spawn("peer lane writer", write_task);
+    let responses = link.writer.add_lane(writer).await;
     loop {
         if header.kind != FrameKind::Request || header.payload_length() > SMALL_BYTES_MAX {
             link.close_on_violation(&"a lane received a frame that is not a small request");
@@ -250,7 +245,10 @@ async fn send_response(
                 write_and_finish(StreamWriter::new(send), frame).await;
             }
         }
-        Responder::Lane(responses) => drop(responses.send(frame).await),
+        Responder::Lane(responses) => {
+            drop(responses.send(frame).await);
+            link.writer.schedule();
+        }
         Responder::Stream(writer) => write_and_finish(writer, frame).await,
     }
 }
