@@ -4,18 +4,15 @@
 //! A lane is a long-lived stream shared by many callers. Opening one stream per request would cost
 //! four times as much CPU.
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::select;
-use parking_lot::Mutex;
 use quinn::Connection;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use super::connection_manager::{ConnectionManager, canonical_address};
 use super::endpoint::ConnectionClass;
@@ -23,6 +20,7 @@ use super::frame::{FrameKind, Header};
 use super::lane_writer::{LANE_QUEUE_CAPACITY, Lane, LaneWriter, write_frames};
 use super::metrics;
 use super::peer::Peer;
+use super::pending_calls::{CallOutcome, PendingCalls, Response};
 use super::stream::{Frame, StreamReadError, StreamReader, StreamWriter, code, pack, wrap_stream};
 use super::tcp::BulkTcpPool;
 use super::transport::{Message, PeerError, ServiceId};
@@ -34,9 +32,6 @@ const LANES: usize = 3;
 /// Maximum size of a message on a lane, in bytes. Larger messages use a dedicated stream.
 pub(super) const LANE_BYTES_MAX: usize = 32 << 10;
 
-/// A response and its frame type, which distinguishes success from errors.
-type Response = (FrameKind, Message);
-
 /// A QUIC connection to a peer. Variables of this type are named `link`, to distinguish them from
 /// the underlying quinn `connection`.
 pub(super) struct PeerConnection {
@@ -47,9 +42,7 @@ pub(super) struct PeerConnection {
     pub(super) tcp_pool: BulkTcpPool,
     pub(super) writer: LaneWriter,
     lanes: Vec<mpsc::Sender<Frame>>,
-    /// Pending calls by request id. `None` after the connection has closed.
-    pending: Mutex<Option<BTreeMap<u64, oneshot::Sender<Response>>>>,
-    next_id: AtomicU64,
+    pub(super) pending: PendingCalls,
     _open_guard: metrics::OpenConnectionGuard,
 }
 
@@ -76,8 +69,7 @@ impl PeerConnection {
             tcp_pool: BulkTcpPool::new(),
             writer,
             lanes,
-            pending: Mutex::new(Some(BTreeMap::new())),
-            next_id: AtomicU64::new(1),
+            pending: PendingCalls::default(),
             _open_guard: metrics::OpenConnectionGuard::new(name),
         });
         let lanes =
@@ -110,7 +102,9 @@ impl PeerConnection {
         request: Message,
         deadline: Monotonic,
     ) -> Result<Message, PeerError> {
-        let mut waiter = self.register_call()?;
+        let Some(waiter) = self.pending.register(deadline) else {
+            return Err(self.unreachable("the connection is closed"));
+        };
         let frame = self.frame(FrameKind::Request, service, waiter.id, deadline, request);
         // The requests of one batch share a lane, so that the peer reads them together.
         let lane = &self.lanes[self.writer.passes() % LANES];
@@ -126,10 +120,10 @@ impl PeerConnection {
             }
         }
         self.writer.schedule();
-        match timeout_at(clock, deadline, &mut waiter.response).await {
-            Some(Ok(response)) => self.response_result(response),
-            Some(Err(_)) => Err(self.lost("")),
-            None => Err(PeerError::TimedOut { peer: self.node() }),
+        match waiter.outcome().await {
+            CallOutcome::Response(response) => self.response_result(response),
+            CallOutcome::Lost => Err(self.lost("")),
+            CallOutcome::TimedOut => Err(PeerError::TimedOut { peer: self.node() }),
         }
     }
 
@@ -193,15 +187,9 @@ impl PeerConnection {
         self.manager.metadata.incoming(self.node(), header.layout_version, header.hybrid_time);
     }
 
-    /// Removes and returns the response channel of request `id`, if its caller is still waiting.
-    /// Dropping the channel reports the response as lost.
-    pub(super) fn take_pending(&self, id: u64) -> Option<oneshot::Sender<Response>> {
-        self.pending.lock().as_mut()?.remove(&id)
-    }
-
     /// Fails all pending calls.
     pub(super) fn fail_pending(&self) {
-        self.pending.lock().take();
+        self.pending.close();
     }
 
     /// Closes the connection because of a protocol violation by the peer.
@@ -232,16 +220,6 @@ impl PeerConnection {
             self.close_on_violation(violation);
         }
         self.lost(&error.to_string())
-    }
-
-    fn register_call(&self) -> Result<PendingCall<'_>, PeerError> {
-        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let (sender, response) = oneshot::channel();
-        match self.pending.lock().as_mut() {
-            Some(pending) => pending.insert(id, sender),
-            None => return Err(self.unreachable("the connection is closed")),
-        };
-        Ok(PendingCall { link: self, id, response })
     }
 
     fn response_result(&self, (kind, message): Response) -> Result<Message, PeerError> {
@@ -282,21 +260,6 @@ pub(super) fn build_frame(
     };
     metrics::record_sent(header.payload_length());
     Frame { header, message }
-}
-
-/// A pending call. Dropping it removes the call from the connection's table.
-struct PendingCall<'a> {
-    link: &'a PeerConnection,
-    id: u64,
-    response: oneshot::Receiver<Response>,
-}
-
-impl Drop for PendingCall<'_> {
-    fn drop(&mut self) {
-        if let Some(pending) = self.link.pending.lock().as_mut() {
-            pending.remove(&self.id);
-        }
-    }
 }
 
 /// Writes all lanes until the connection closes.
@@ -342,8 +305,6 @@ async fn read_response(
     };
     link.observe_header(&header);
     let message = reader.message(&header).await?;
-    if let Some(waiter) = link.take_pending(header.id) {
-        drop(waiter.send((header.kind, message)));
-    }
+    link.pending.complete(header.id, CallOutcome::Response((header.kind, message)));
     Ok(true)
 }

@@ -54,6 +54,7 @@ mod connection_manager;
 mod lane_writer;
 mod large_call;
 mod peer;
+mod pending_calls;
 mod quic;
 mod server;
 mod silence;

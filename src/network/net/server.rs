@@ -2,10 +2,11 @@
 //! the responses.
 
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, join3, select};
 use futures_util::stream::try_unfold;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -15,6 +16,7 @@ use super::connection::{LANE_BYTES_MAX, PeerConnection, build_frame};
 use super::connection_manager::{GossipPacket, canonical_address};
 use super::frame::{FRAME_BYTES_MAX, FrameKind, Header};
 use super::metrics;
+use super::pending_calls::CallOutcome;
 use super::stream::{
     Frame, StreamReadError, StreamReader, StreamWriter, code, oversized_length, pack, wrap_stream,
 };
@@ -33,8 +35,8 @@ const REASON_BYTES_MAX: usize = 1_024;
 
 /// Serves a connection until it closes.
 pub(super) async fn serve_connection(link: Arc<PeerConnection>) {
-    futures_util::future::join3(accept_bidi(&link), accept_uni(&link), accept_datagrams(&link))
-        .await;
+    let accepting = join3(accept_bidi(&link), accept_uni(&link), accept_datagrams(&link));
+    select(pin!(accepting), pin!(link.pending.enforce_deadlines(&*link.manager.clock))).await;
     link.manager.on_connection_closed(&link);
 }
 
@@ -89,8 +91,11 @@ async fn read_uni(link: &PeerConnection, reader: &mut StreamReader) -> Result<()
         }
         FrameKind::Response => {
             // Do not read the payload if the caller has stopped waiting.
-            if let Some(waiter) = link.take_pending(header.id) {
-                drop(waiter.send((header.kind, reader.message(&header).await?)));
+            if link.pending.contains(header.id) {
+                let message = reader.message(&header).await;
+                let message =
+                    message.inspect_err(|_| link.pending.complete(header.id, CallOutcome::Lost))?;
+                link.pending.complete(header.id, CallOutcome::Response((header.kind, message)));
             }
         }
         _ => link
