@@ -6,6 +6,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -43,6 +44,8 @@ pub(super) struct PeerConnection {
     pub(super) writer: LaneWriter,
     lanes: Vec<mpsc::Sender<Frame>>,
     pub(super) pending: PendingCalls,
+    /// Whether any task has seen that the connection is closed.
+    seen_closed: AtomicBool,
     _open_guard: metrics::OpenConnectionGuard,
 }
 
@@ -70,6 +73,7 @@ impl PeerConnection {
             writer,
             lanes,
             pending: PendingCalls::default(),
+            seen_closed: AtomicBool::new(false),
             _open_guard: metrics::OpenConnectionGuard::new(name),
         });
         let lanes =
@@ -92,7 +96,21 @@ impl PeerConnection {
     }
 
     pub(super) fn is_alive(&self) -> bool {
-        self.connection.close_reason().is_none()
+        self.close_reason().is_none()
+    }
+
+    /// Returns whether the connection is known to be closed. Unlike [`Self::is_alive`], it does not
+    /// wait for quinn's lock, which the driver holds while it encrypts and sends packets.
+    pub(super) fn is_seen_closed(&self) -> bool {
+        self.seen_closed.load(Ordering::Relaxed)
+    }
+
+    fn close_reason(&self) -> Option<quinn::ConnectionError> {
+        self.connection.close_reason().inspect(|_| self.mark_closed())
+    }
+
+    fn mark_closed(&self) {
+        self.seen_closed.store(true, Ordering::Relaxed);
     }
 
     /// Sends a small request on a lane and waits for the response.
@@ -113,7 +131,7 @@ impl PeerConnection {
             let mpsc::error::TrySendError::Full(frame) = error else {
                 return Err(self.unreachable("the connection is closed"));
             };
-            match timeout_at(clock, deadline, lane.send(frame)).await {
+            match Box::pin(timeout_at(clock, deadline, lane.send(frame))).await {
                 Some(Ok(())) => {}
                 Some(Err(_)) => return Err(self.unreachable("the connection is closed")),
                 None => return Err(self.unreachable("the send queue is full")),
@@ -162,7 +180,10 @@ impl PeerConnection {
     ) -> Result<(StreamWriter, StreamReader), PeerError> {
         match timeout_at(&*self.manager.clock, deadline, self.connection.open_bi()).await {
             Some(Ok((send, receive))) => Ok(wrap_stream(self, send, receive)),
-            Some(Err(error)) => Err(self.unreachable(&error.to_string())),
+            Some(Err(error)) => {
+                self.mark_closed();
+                Err(self.unreachable(&error.to_string()))
+            }
             None => Err(self.unreachable("too many open transfers")),
         }
     }
@@ -189,6 +210,7 @@ impl PeerConnection {
 
     /// Fails all pending calls.
     pub(super) fn fail_pending(&self) {
+        self.mark_closed();
         self.pending.close();
     }
 
@@ -206,7 +228,7 @@ impl PeerConnection {
 
     /// Returns the error for a stream that failed after data was sent.
     pub(super) fn lost(&self, reason: &str) -> PeerError {
-        let reason = match self.connection.close_reason() {
+        let reason = match self.close_reason() {
             Some(closed) => closed.to_string(),
             None if reason.is_empty() => "the stream was closed".to_owned(),
             None => reason.to_owned(),
@@ -264,7 +286,9 @@ pub(super) fn build_frame(
 
 /// Writes all lanes until the connection closes.
 async fn run_writer(link: Arc<PeerConnection>, lanes: Vec<Lane>, new_lanes: mpsc::Receiver<Lane>) {
-    select(pin!(link.connection.closed()), pin!(link.writer.run(lanes, new_lanes))).await;
+    let writing = pin!(link.writer.run(lanes, new_lanes));
+    select(pin!(link.connection.closed()), writing).await;
+    link.mark_closed();
 }
 
 /// Opens one lane and writes its requests.
