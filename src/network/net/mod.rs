@@ -62,6 +62,8 @@ mod tcp;
 mod timed_stream;
 
 #[cfg(test)]
+mod batching_tests;
+#[cfg(test)]
 mod protocol_violation_tests;
 
 pub use bulk::PIECE_BYTES_MAX;
