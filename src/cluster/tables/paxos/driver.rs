@@ -32,6 +32,7 @@ use quorate_base::env::{Monotonic, deadline_in, log, metrics, probe};
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
 
 use super::Coordinator;
+use super::offers::{OfferUse, SentOffer};
 use super::operation::{
     ChangeAdapter, OperationKind, PaxosOperation, PaxosReceipt, Resolution, to_row,
 };
@@ -107,47 +108,39 @@ pub(super) struct ProposerDriver {
     pub(super) rival: Option<NodeId>,
     /// Whether a replica has rejected any attempt in favor of a higher ballot.
     pub(super) was_preempted: bool,
-}
-
-impl Coordinator {
-    /// Sends a Paxos request to one replica.
-    fn send_vote(
-        &self,
-        to: NodeId,
-        driver: &ProposerDriver,
-        body: PaxosRequest,
-        inline: Bytes,
-        number: VoterConfigNumber,
-    ) -> BoxFuture<'static, VoteResponse> {
-        let (coordinator, schema) = (self.clone(), Arc::clone(&driver.schema));
-        let (request, row) = (driver.request_number, WireRowKey::of(&driver.row));
-        let (layout, n, begun) =
-            (driver.plan.keepers.epoch().0, driver.plan.n, driver.operation.begun);
-        let vote = ReplicaRequest::Vote { layout, electorate: number, row, n, begun, ask: body };
-        let route = driver.route();
-        async move {
-            let voted = match coordinator.call_replica_by(route, to, &vote, inline).await {
-                Ok((ReplicaReply::Voted { answer }, inline)) => Ok((*answer, inline)),
-                Ok((other, _)) => {
-                    Err(VoteResult::NotDelivered(FailureCause::Rejected(other.reason())))
-                }
-                Err(error) => Err(classify_failure(error)),
-            };
-            let reply = voted.and_then(|(answer, inline)| {
-                decode_response(&*schema, answer, inline)
-                    .map_err(|error| VoteResult::Unknown(FailureCause::Failed(error.to_string())))
-            });
-            let reply = reply.map_or_else(
-                |reply| reply,
-                |(answer, why)| VoteResult::Answer(Box::new(answer), why),
-            );
-            VoteResponse { from: to, request, result: reply }
-        }
-        .boxed()
-    }
+    /// The current request, if it is an offer.
+    pub(super) offer: Option<Box<SentOffer>>,
+    pub(super) offer_use: OfferUse,
 }
 
 impl ProposerDriver {
+    /// Returns a future that sends a Paxos request to one replica.
+    pub(super) fn vote_of(
+        &self,
+        to: NodeId,
+        ask: PaxosRequest,
+        inline: Bytes,
+    ) -> BoxFuture<'static, VoteResponse> {
+        let (coordinator, schema) = (self.coordinator.clone(), Arc::clone(&self.schema));
+        let (request, row) = (self.request_number, WireRowKey::of(&self.row));
+        let (layout, n, begun) = (self.plan.keepers.epoch().0, self.plan.n, self.operation.begun);
+        let (electorate, route) = (self.proposer.electorate().number(), self.route());
+        let vote = ReplicaRequest::Vote { layout, electorate, row, n, begun, ask };
+        async move {
+            let result = match coordinator.call_replica_by(route, to, &vote, inline).await {
+                Ok((ReplicaReply::Voted { answer }, inline)) => {
+                    decode_response(&*schema, *answer, inline).unwrap_or_else(|error| {
+                        VoteResult::Unknown(FailureCause::Failed(error.to_string()))
+                    })
+                }
+                Ok((other, _)) => VoteResult::NotDelivered(FailureCause::Rejected(other.reason())),
+                Err(error) => classify_failure(error),
+            };
+            VoteResponse { from: to, request, result }
+        }
+        .boxed()
+    }
+
     /// Runs rounds until the outcome is known or the deadline leaves no time to learn it.
     pub(super) async fn run(
         &mut self,
@@ -156,6 +149,11 @@ impl ProposerDriver {
     ) -> Result<Outcome<Value>, ReplicationError> {
         let mut backoff = Backoff::default();
         let mut step = self.start_attempt(self.last_ballot_time, RetryMode::AsNew);
+        if let Step::Send(prepare) = &step
+            && self.should_offer()
+        {
+            step = self.start_with_offer(prepare).await?;
+        }
         loop {
             step = match step {
                 Step::Wait => self.await_response(deadline).await,
@@ -164,6 +162,14 @@ impl ProposerDriver {
                     Step::Wait
                 }
                 Step::Settled => self.start_attempt(self.last_ballot_time, RetryMode::Prepared),
+                // An offer that failed without a race needs no backoff.
+                Step::Again { opening, .. } if self.offer.is_some() && !self.was_preempted => {
+                    match opening {
+                        RetryMode::AsNew => self.sent = None,
+                        RetryMode::Prepared => self.suspend_offers(),
+                    }
+                    self.start_attempt(self.last_ballot_time, opening)
+                }
                 Step::Again { opening: retry_mode, .. } if self.is_retry_futile(retry_mode) => {
                     Step::Done(self.give_up())
                 }
@@ -261,12 +267,25 @@ impl ProposerDriver {
 
     /// Sends a request to every replica exactly once (R1).
     fn send(&mut self, proposal: &AcceptorRequest<Value>) -> Result<(), ReplicationError> {
+        let (body, inline) = self.begin_request(proposal)?;
+        for &replica in &self.plan.owners {
+            self.responses.push(self.vote_of(replica, body.clone(), inline.clone()));
+        }
+        Ok(())
+    }
+
+    /// Makes `proposal` the current request, and returns its wire form and attachment.
+    pub(super) fn begin_request(
+        &mut self,
+        proposal: &AcceptorRequest<Value>,
+    ) -> Result<(PaxosRequest, Bytes), ReplicationError> {
         let clock = &*self.coordinator.context.clock;
         self.until = deadline_in(clock, self.coordinator.timeouts.answer / PHASE_TIMEOUT_DIVISOR);
         self.request_number += 1;
         self.objectors.clear();
+        self.offer = None;
         self.is_preparing = matches!(proposal.request, Request::Prepare { .. });
-        let (body, inline) = match &proposal.request {
+        Ok(match &proposal.request {
             Request::Prepare { ballot, inquiry } => {
                 (PaxosRequest::Prepare { ballot: *ballot, inquiry: inquiry.clone() }, Bytes::new())
             }
@@ -288,13 +307,7 @@ impl ProposerDriver {
                 self.accepted.clear();
                 (PaxosRequest::Accept { record, next: None }, value.inline)
             }
-        };
-        for &replica in &self.plan.owners {
-            let (body, inline) = (body.clone(), inline.clone());
-            let vote = self.coordinator.send_vote(replica, self, body, inline, proposal.electorate);
-            self.responses.push(vote);
-        }
-        Ok(())
+        })
     }
 
     /// Returns the route of the current request. A promise contains the accepted value, and a layout
@@ -376,7 +389,8 @@ impl ProposerDriver {
         None
     }
 
-    fn handle_response(&mut self, response: VoteResponse) -> Step<Value> {
+    pub(super) fn handle_response(&mut self, response: VoteResponse) -> Step<Value> {
+        self.advance_offer(&response);
         let VoteResponse { from, request, result: reply } = response;
         let is_current = request == self.request_number;
         self.voting.remove(&from);
@@ -432,6 +446,8 @@ impl ProposerDriver {
                 }
                 self.proposer.handle(from, answer)
             }
+            VoteResult::Declined if is_current => self.proposer.unsent(from),
+            VoteResult::Declined => Step::Wait,
             VoteResult::NotDelivered(reason) => {
                 self.reasons.push(from, reason);
                 if is_current { self.proposer.unsent(from) } else { Step::Wait }

@@ -18,6 +18,7 @@ use quorate_base::types::{FailureCause, NodeId, OperationId, ReplicaFailures};
 use super::Coordinator;
 use super::batch::is_batchable;
 use super::driver::{OPERATIONS, ProposerDriver, SafetyRules};
+use super::offers::OfferUse;
 use super::operation::{PaxosOperation, PaxosReceipt, Resolution};
 use super::turns::Turn;
 
@@ -77,14 +78,22 @@ impl Coordinator {
     ) -> Result<PaxosReceipt, ReplicationError> {
         let mut number = self.replica.electorates().voting();
         let mut retry = self.new_retry_state();
+        let mut offer_use = OfferUse::Unused;
+        // A repetition needs enough time to finish, or its outcome would be unknown.
+        let has_time = || deadline_in(&*self.context.clock, self.timeouts.answer / 2) < deadline;
         loop {
-            let resolved = self.resolve_locked(row, operation.clone(), deadline, &mut turn).await;
+            let before = offer_use;
+            let resolved = self
+                .resolve_locked(row, operation.clone(), deadline, &mut turn, &mut offer_use)
+                .await;
             let voting = self.replica.electorates().voting();
             let may_retry = match &resolved {
-                // A repetition needs enough time to finish, or its outcome would be unknown.
-                Err(ReplicationError::Overtaken) => {
-                    row.table.is_index()
-                        && deadline_in(&*self.context.clock, self.timeouts.answer / 2) < deadline
+                Err(ReplicationError::Overtaken) => row.table.is_index() && has_time(),
+                // A lost offer must not fail a request, because a lost `Prepare` would not.
+                Err(ReplicationError::Unavailable { outcome: Certainty::None, .. })
+                    if offer_use != before && has_time() =>
+                {
+                    true
                 }
                 // The voter configuration or the replica set may have changed.
                 Err(ReplicationError::Unavailable { outcome: Certainty::None, .. }) => {
@@ -138,6 +147,7 @@ impl Coordinator {
         request: PaxosOperation,
         deadline: Monotonic,
         turn: &mut Option<Turn>,
+        offer_use: &mut OfferUse,
     ) -> Result<PaxosReceipt, ReplicationError> {
         let plan = ReplicaPlan::for_row(&self.layout, row, request.n, Level::Strong)?;
         let schema = Arc::clone(self.replica.schema(row.table)?);
@@ -169,8 +179,13 @@ impl Coordinator {
             newer_config: None,
             rival: None,
             was_preempted: false,
+            offer: None,
+            offer_use: *offer_use,
         };
         let outcome = driver.run(deadline, turn).await?;
+        if std::mem::replace(offer_use, driver.offer_use) != driver.offer_use {
+            driver.count_offer(&outcome);
+        }
         self.paxos_state.record_latest(row, driver.last_ballot_time, self.context.now());
         if let Some(newer_config) = driver.newer_config {
             // A replica already votes in the newer configuration, so all members know its number.

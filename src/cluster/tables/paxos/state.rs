@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use crate::tables::replica::row_key::RowKey;
 use quorate_base::causality::HybridTime;
 use quorate_base::consensus::BallotGenerator;
+use quorate_base::env::Monotonic;
 use quorate_base::types::NodeId;
 
 use super::batch::BatchQueues;
@@ -34,6 +35,8 @@ pub(in crate::tables) struct PaxosState {
     /// The nodes that abstained in their last response because they are being rebuilt. Safety does
     /// not depend on this set (see [`PaxosState::can_all_vote`]).
     abstainers: Mutex<BTreeSet<NodeId>>,
+    /// The time until which this node makes no offers.
+    pub(super) offers_resume: RwLock<Option<Monotonic>>,
     pub(super) turns: TurnState,
     pub(super) batches: BatchQueues,
 }
@@ -51,6 +54,7 @@ impl PaxosState {
             row_locks,
             registry_sync: RegistrySync::default(),
             abstainers: Mutex::default(),
+            offers_resume: RwLock::default(),
             turns: TurnState::default(),
             batches: BatchQueues::default(),
         })

@@ -25,7 +25,7 @@ use quorate_base::consensus::{
     Ballot, Effect, PartitionVoteState, PriorAcceptance, RejectedRequest, RejectionReason, Request,
     VoterConfigNumber,
 };
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
 use quorate_base::env::probe;
 use quorate_base::ring::{Epoch, Partition};
 use quorate_store::{Batch, Family, RowUpdate, StoreError};
@@ -133,12 +133,12 @@ impl<'a> LockedVote<'a> {
     /// Returns the proposed record as a write to this replica.
     fn write(&self) -> RowWrite<'a> {
         let VoteRequest { row, partition, n, purpose, ask, inline, epoch, .. } = *self.vote_request;
-        RowWrite { row, partition, n, purpose, record: record_of(ask), inline, epoch }
+        RowWrite { row, partition, n, purpose, record: ask.record(), inline, epoch }
     }
 }
 
 impl Replica {
-    /// Handles a `Prepare` or `Accept` for a row.
+    /// Handles a `Prepare`, `Accept` or `Offer` for a row.
     ///
     /// # Errors
     /// Returns an error if the outcome of the vote is unknown, for example after a failed sync or
@@ -150,7 +150,7 @@ impl Replica {
         let schema = Arc::clone(self.schema(vote_request.row.table)?);
         let proposed = match vote_request.ask {
             PaxosRequest::Prepare { .. } => None,
-            PaxosRequest::Accept { record, .. } => {
+            PaxosRequest::Accept { record, .. } | PaxosRequest::Offer { record, .. } => {
                 let info = schema.record_info(record)?;
                 check_inline(info.inline, vote_request.inline)?;
                 Some(info)
@@ -219,19 +219,17 @@ impl Replica {
         never_accepted: &mut bool,
     ) -> Result<RowUpdate<VoteOutcome>, ReplicationError> {
         let LockedVote { vote_request, proposed, .. } = *locked;
-        self.standings().check_epoch(
-            vote_request.row.table,
-            vote_request.partition,
-            vote_request.epoch,
-        )?;
+        let VoteRequest { row, partition, epoch, .. } = *vote_request;
+        self.standings().check_epoch(row.table, partition, epoch)?;
         let stored = self.rows.newest(Family::Votes, locked.votes)?;
-        let mut acceptor = self.acceptor(locked, stored.as_ref())?;
+        let acceptor = self.acceptor(locked, stored.as_ref());
+        if self.declines_offer(locked, acceptor.as_ref().ok()) {
+            return Ok(unchanged(PaxosResponse::Declined, None));
+        }
+        let mut acceptor = acceptor?;
         let before = acceptor.accepted().map(|held| held.ballot);
-        if let Some(rejection) = self.reject_stale_epoch(locked, before) {
-            return Ok(unchanged(
-                PaxosResponse::Refused { refusal: rejection, objection: None },
-                before,
-            ));
+        if let Some(refusal) = self.reject_stale_epoch(locked, before) {
+            return Ok(unchanged(PaxosResponse::Refused { refusal, objection: None }, before));
         }
         let request = request(locked)?;
         let electorate = vote_request.electorate.unwrap_or(locked.vote_state.electorate);
@@ -293,6 +291,21 @@ impl Replica {
         Ok(RowUpdate { batch, outcome: VoteOutcome { answer, inline, held_ballot, stored_record } })
     }
 
+    /// Returns whether the request is an offer that this node cannot confirm (rule 15). An offer
+    /// includes a `Prepare`, so it also needs the current bucket epoch and a readable `acceptor`.
+    fn declines_offer(&self, locked: &LockedVote<'_>, acceptor: Option<&Acceptor<Value>>) -> bool {
+        let VoteRequest { row, purpose, ask, .. } = *locked.vote_request;
+        let (PaxosRequest::Offer { base, .. }, Some(info)) = (ask, locked.proposed) else {
+            return false;
+        };
+        let admits = |acceptor: &Acceptor<Value>| {
+            acceptor.admits_offer(&ProductionRules, &locked.vote_state, info.ballot, *base)
+                || has_bug("offer-ignores-base")
+        };
+        !acceptor.is_some_and(admits)
+            || self.newer_bucket_epoch(row, purpose, info.ballot.era).is_some()
+    }
+
     /// Replaces the value accepted at `before` with the proposed value, and returns the resulting
     /// record. If both have the same ballot, one copy may have lost fields that an older release
     /// does not know. The more complete copy wins, because the replicas would otherwise differ
@@ -337,7 +350,7 @@ impl Replica {
                     *ballot,
                 )
             }
-            (PaxosRequest::Accept { .. }, _) => return None,
+            _ => return None,
         };
         let era = self.newer_bucket_epoch(vote_request.row, vote_request.purpose, ballot.era)?;
         Some(AcceptorRejection {
@@ -472,20 +485,12 @@ impl Replica {
     }
 }
 
-fn record_of(ask: &PaxosRequest) -> &Bytes {
-    static EMPTY: Bytes = Bytes::new();
-    match ask {
-        PaxosRequest::Prepare { .. } => &EMPTY,
-        PaxosRequest::Accept { record, .. } => record,
-    }
-}
-
 fn request(locked: &LockedVote<'_>) -> Result<Request<Value>, ReplicationError> {
     Ok(match locked.vote_request.ask {
         PaxosRequest::Prepare { ballot, inquiry } => {
             Request::Prepare { ballot: *ballot, inquiry: inquiry.clone() }
         }
-        PaxosRequest::Accept { record, .. } => {
+        PaxosRequest::Accept { record, .. } | PaxosRequest::Offer { record, .. } => {
             let info =
                 locked.proposed.cloned().map_or_else(|| locked.schema.record_info(record), Ok)?;
             let Accepted { ballot, cell } = accepted_from_info(info, record.clone(), Bytes::new());
