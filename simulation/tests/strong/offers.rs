@@ -21,7 +21,12 @@ fn count(harness: &TestCluster, probe: &str) -> u64 {
     harness.cluster.coverage().passed().get(probe).copied().unwrap_or_default()
 }
 
-async fn swap(harness: &TestCluster, via: u8, etag: String, text: &str) -> Result<String, CatalogError> {
+async fn swap(
+    harness: &TestCluster,
+    via: u8,
+    etag: String,
+    text: &str,
+) -> Result<String, CatalogError> {
     Box::pin(harness.put(via, "k", text, WriteCondition::Matches(vec![etag]))).await
 }
 
@@ -55,7 +60,9 @@ fn plain_and_conditional_register_writes_take_one_round_trip() {
             let _before = io_counters::take();
             for number in 0..WRITES {
                 let (key, mode) = (key(&format!("{name} {number}")), (Level::Strong, base.clone()));
-                Box::pin(node.catalog.kv().put(&bucket, &key, mode, Bytes::from("v"))).await.unwrap();
+                Box::pin(node.catalog.kv().put(&bucket, &key, mode, Bytes::from("v")))
+                    .await
+                    .unwrap();
             }
 
             // One round trip takes four messages, and two take eight.
