@@ -142,8 +142,8 @@ impl Connection {
         let responses =
             ResponseTracker::new(Arc::clone(&self.environment.clock), self.bulk_state.clone());
         let bulk_state = self.bulk_state.clone();
-        // Requests clone this one handle, because all cores share the reference counts of its parts.
         let clock = Arc::clone(&self.environment.clock);
+        // Requests clone this one handle, because all cores share the reference counts of its parts.
         let shared = Arc::new((service, self.requests.clone(), responses.clone(), clock));
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(caller);
