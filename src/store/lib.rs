@@ -61,6 +61,8 @@ pub use segment::{
 
 #[cfg(test)]
 mod rocks_options_tests;
+#[cfg(test)]
+mod rows_tests;
 mod test_support;
 #[doc(hidden)]
 pub use test_support::ReadOnlyMeta;
