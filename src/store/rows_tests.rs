@@ -2,8 +2,11 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
+use std::thread::{self, ThreadId};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::{Batch, CommitLimits, Family, MetaOptions, RocksMeta, RowUpdate, Rows};
 use quorate_base::env::TokioTasks;
@@ -40,4 +43,32 @@ async fn second_row_is_read_whether_it_is_absent_pending_or_on_disk() {
     let on_disk = increment().await;
 
     assert_eq!([absent, pending, on_disk].map(Result::unwrap), [Ok(1), Ok(2), Ok(3)]);
+}
+
+/// A waker that records the threads from which it is called.
+#[derive(Default)]
+struct WakingThreads(Mutex<Vec<ThreadId>>);
+
+impl Wake for WakingThreads {
+    fn wake(self: Arc<Self>) {
+        self.0.lock().push(thread::current().id());
+    }
+}
+
+#[tokio::test]
+async fn callers_of_all_groups_are_woken_from_the_async_thread() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_, rows) = start(directory.path(), CommitLimits { group_count_max: 4, ..<_>::default() });
+    let threads = Arc::new(WakingThreads::default());
+    let waker = Waker::from(Arc::clone(&threads));
+    let mut commits: Vec<_> = (0..10).map(|value| Box::pin(rows.commit(vote(value)))).collect();
+    for commit in &mut commits {
+        assert!(commit.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
+    }
+
+    rows.barrier().await.unwrap();
+
+    assert_eq!(*threads.0.lock(), [thread::current().id(); 10]);
+    assert_eq!(rows.get(Family::Votes, b"vote").unwrap().unwrap(), vec![9_u8]);
+    assert_eq!(rows.waiting(), 0);
 }
