@@ -28,6 +28,7 @@ mod page_cache;
 mod rocks;
 mod rocks_options;
 mod rocks_stats;
+mod row_changes;
 mod wal_markers;
 
 mod committer;
