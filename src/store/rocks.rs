@@ -53,6 +53,8 @@ pub struct RocksMeta {
     /// Disk space in bytes for a flush of all memtables plus a WAL of the same size.
     working_room: u64,
     markers: WalMarkers,
+    /// The options of a read that must not access the disk.
+    memory_only: ReadOptions,
     /// The highest sequence number known to be on stable storage. It starts at 0, because rows from
     /// earlier runs are already in SST files and do not depend on the WAL.
     synced: AtomicU64,
@@ -94,6 +96,8 @@ impl RocksMeta {
         let opener = DatabaseOpener { path, cache: &cache, buffers: &buffers, options, inline };
         let database = retry_while_locked(|| opener.database())?;
         let markers = markers_of(&database).map_err(|error| open_error(path, &error))?;
+        let mut memory_only = ReadOptions::default();
+        memory_only.set_read_tier(ReadTier::BlockCache);
         Ok(Self {
             database,
             path: path.to_owned(),
@@ -101,6 +105,7 @@ impl RocksMeta {
             buffers,
             working_room: options.write_buffers.0.saturating_mul(2),
             markers,
+            memory_only,
             synced: AtomicU64::new(0),
             stopped: Mutex::new(None),
         })
@@ -192,9 +197,7 @@ impl MetaStore for RocksMeta {
     }
 
     fn get_cached(&self, family: Family, key: &[u8]) -> Result<Cached, StoreError> {
-        let mut options = ReadOptions::default();
-        options.set_read_tier(ReadTier::BlockCache);
-        match self.database.get_cf_opt(self.family(family)?, key, &options) {
+        match self.database.get_cf_opt(self.family(family)?, key, &self.memory_only) {
             Ok(value) => {
                 CACHED_ROW_READS.inc();
                 Ok(Cached::Known(value.map(Bytes::from)))
