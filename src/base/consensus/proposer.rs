@@ -391,10 +391,10 @@ where
         if !self.rules.are_enough(&self.voter_config, &round.accepted) {
             return Step::Wait;
         }
-        let (own, cell) = (round.ballot, round.cell.clone());
+        
         match round.purpose {
             Purpose::WriteBack => {
-                self.end(self.outcome_for(ObservedValue { ballot: Some(own), cell }))
+                let seen = ObservedValue { ballot: Some(round.ballot), cell: round.cell.clone() }; self.end(self.outcome_for(seen))
             }
             Purpose::Supersede => self.end(Outcome::NotBegun),
             Purpose::CommitBase => {

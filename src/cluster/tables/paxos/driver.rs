@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::stream::StreamExt;
 
 use crate::membership::Liveness;
 use crate::tables::quorum::CallRoute;
@@ -28,7 +28,7 @@ use quorate_base::consensus::{
     RejectionReason, Request, RetryMode, Step, VoterConfig, VoterConfigNumber,
 };
 use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::env::{Monotonic, deadline_in, log, metrics, probe};
+use quorate_base::env::{FutureSet, Monotonic, deadline_in, log, metrics, probe};
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
 
 use super::Coordinator;
@@ -75,7 +75,7 @@ pub(super) struct ProposerDriver {
     pub(super) row: RowKey,
     pub(super) operation: PaxosOperation,
     pub(super) proposer: Proposer<Value, ChangeAdapter, SafetyRules>,
-    pub(super) responses: FuturesUnordered<BoxFuture<'static, VoteResponse>>,
+    pub(super) responses: FutureSet<BoxFuture<'static, VoteResponse>>,
     /// The sequence number of the current request. Transport failures count only for the current
     /// request.
     pub(super) request_number: u32,
@@ -85,8 +85,8 @@ pub(super) struct ProposerDriver {
     pub(super) until: Monotonic,
     /// Whether the current request is a `Prepare`.
     pub(super) is_preparing: bool,
-    /// The ballot and record of the last `Accept` sent.
-    pub(super) sent: Option<(Ballot, Bytes)>,
+    /// The ballot of the last `Accept` sent.
+    pub(super) sent: Option<Ballot>,
     /// The record that this operation itself produced. A later value may include this operation's
     /// effect, but that value belongs to another operation and must not be returned to this client.
     pub(super) own_record: Option<Bytes>,
@@ -205,7 +205,7 @@ impl ProposerDriver {
         let number = self.coordinator.replica.electorates().voting();
         let voter_config = VoterConfig::new(number, plan.owners.iter().copied().collect());
         // Responses from the previous replica set no longer count.
-        self.responses = FuturesUnordered::new();
+        self.responses = FutureSet::new();
         self.request_number += 1;
         (self.plan, self.accepted) = (plan, BTreeSet::new());
         self.voting.clear();
@@ -300,7 +300,7 @@ impl ProposerDriver {
                 };
                 let value = cell.content.clone().map_or_else(tombstone_value, Ok)?;
                 let record = value.with_ballot(&*self.schema, *ballot, &cell.lineage)?;
-                self.sent = Some((*ballot, record.clone()));
+                self.sent = Some(*ballot);
                 if cell.lineage.writer() == Some(self.proposer.operation()) {
                     self.own_record = Some(record.clone());
                 }
@@ -323,17 +323,15 @@ impl ProposerDriver {
         matches!(self.operation.wanted, OperationKind::Renewed)
     }
 
-    /// Waits for the next response to the current request.
+    /// Handles responses until the proposer has a next step or the current request times out.
     async fn await_response(&mut self, deadline: Monotonic) -> Step<Value> {
         if self.is_preparing && self.is_rewrite() {
-            return self.await_all_responses(deadline).await;
-        }
-        let clock = Arc::clone(&self.coordinator.context.clock);
-        let until = self.until.min(deadline);
-        match select(self.responses.next(), clock.sleep_until(until)).await {
-            Either::Left((Some(response), _)) => self.handle_response(response),
-            Either::Left((None, _)) | Either::Right(_) => self.proposer.time_out(),
-        }
+            return Box::pin(self.await_all_responses(deadline)).await; }
+let mut timeout = self.coordinator.context.clock.sleep_until(self.until.min(deadline));
+while let Either::Left((Some(response), _)) = select(self.responses.next(), &mut timeout).await {
+match self.handle_response(response) { Step::Wait => {}, step => return step }
+}
+self.proposer.time_out()
     }
 
     /// Waits for all responses, then passes the latest value to the proposer first, followed by the
@@ -411,7 +409,7 @@ impl ProposerDriver {
                     _ => {}
                 }
                 if let AcceptorResponse::Accepted { ballot, .. } = &answer
-                    && self.sent.as_ref().is_some_and(|(sent, _)| sent == ballot)
+                    && self.sent == Some(*ballot)
                 {
                     self.accepted.insert(from);
                 }
@@ -554,12 +552,11 @@ impl ProposerDriver {
     /// Waits for the remaining replicas in the background. Anti-entropy repairs any replica that
     /// missed the value.
     fn finish_in_background(mut self) {
-        let coordinator = self.coordinator.clone();
-        let permit = Arc::clone(&coordinator.background_permits).try_acquire_owned();
-        let (Ok(permit), false) = (permit, self.responses.is_empty()) else {
-            self.record_missed_replicas();
-            return;
-        };
+        // Responses often arrive together, and then need no task.
+while let Some(Some(response)) = self.responses.next().now_or_never() { drop(self.handle_response(response)); }
+let acquire = || Arc::clone(&self.coordinator.background_permits).try_acquire_owned();
+let Some(Ok(permit)) = (!self.responses.is_empty()).then(acquire) else { self.record_missed_replicas(); return; };
+let tasks = Arc::clone(&self.coordinator.context.tasks);
         let late = async move {
             while let Some(response) = self.responses.next().await {
                 drop(self.handle_response(response));
@@ -567,7 +564,7 @@ impl ProposerDriver {
             self.record_missed_replicas();
             drop(permit);
         };
-        coordinator.context.tasks.spawn("late votes", late.boxed()).detach();
+        tasks.spawn("late votes", late.boxed()).detach();
     }
 
     fn record_missed_replicas(&self) {

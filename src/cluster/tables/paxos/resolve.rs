@@ -4,15 +4,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures_util::stream::FuturesUnordered;
-
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::replica::error::{Outcome as Certainty, ReplicationError};
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
 use quorate_base::consensus::{Proposer, VoterConfig};
-use quorate_base::env::{Monotonic, deadline_in, timeout_at};
+use quorate_base::env::{FutureSet, Monotonic, deadline_in, timeout_at};
 use quorate_base::types::{FailureCause, NodeId, OperationId, ReplicaFailures};
 
 use super::Coordinator;
@@ -45,7 +43,7 @@ impl Coordinator {
         let may_share = row.table == TableId::Registers && is_batchable(&operation.wanted);
         let row_guard = match may_share {
             true => row_lock.try_lock_owned().ok().filter(|_| !self.is_contended(row)),
-            false => timeout_at(&*self.context.clock, deadline, row_lock.lock_owned()).await,
+            false => match Arc::clone(&row_lock).try_lock_owned() { Ok(guard) => Some(guard), Err(_) => timeout_at(&*self.context.clock, deadline, row_lock.lock_owned()).await },
         };
         let resolved = match row_guard {
             Some(_row_guard) => {
@@ -154,7 +152,7 @@ impl Coordinator {
         let number = self.replica.electorates().voting();
         let electorate = VoterConfig::new(number, plan.owners.iter().copied().collect());
         let operation_id = OperationId::from_bytes(self.context.entropy.next_id());
-        let intent = request.wanted.intent(&schema)?;
+        let intent = request.wanted.intent(&schema);
         let proposer = Proposer::new(SafetyRules, operation_id, intent, Arc::new(electorate));
         let mut driver = ProposerDriver {
             coordinator: self.clone(),
@@ -163,7 +161,7 @@ impl Coordinator {
             row: row.clone(),
             operation: request,
             proposer,
-            responses: FuturesUnordered::new(),
+            responses: FutureSet::new(),
             request_number: 0,
             last_ballot_time: self.paxos_state.latest(row),
             until: deadline,

@@ -5,8 +5,6 @@
 //! accepts are in a separate column family that only Paxos reads. A row that was written once and
 //! has had no round since has no entry there.
 
-use std::sync::Arc;
-
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
@@ -147,7 +145,7 @@ impl Replica {
         &self,
         vote_request: VoteRequest<'_>,
     ) -> Result<VoteOutcome, ReplicationError> {
-        let schema = Arc::clone(self.schema(vote_request.row.table)?);
+        let schema = &**self.schema(vote_request.row.table)?;
         let proposed = match vote_request.ask {
             PaxosRequest::Prepare { .. } => None,
             PaxosRequest::Accept { record, .. } | PaxosRequest::Offer { record, .. } => {
@@ -175,7 +173,7 @@ impl Replica {
             let vote_state = self.standings().vote_state(vote_request.row.table, partition);
             let locked = LockedVote {
                 vote_request: &vote_request,
-                schema: &*schema,
+                schema,
                 vote_state,
                 key: &key,
                 votes: &votes,
@@ -359,7 +357,7 @@ impl Replica {
         })
     }
 
-    /// Loads the acceptor from its stored state. Inline bytes are loaded only for a `Prepare`,
+    /// Loads the acceptor from its stored state. The contents are loaded only for a `Prepare`,
     /// whose round may build on them.
     fn acceptor(
         &self,
@@ -385,24 +383,17 @@ impl Replica {
         record: &[u8],
     ) -> Result<Accepted<Value>, ReplicationError> {
         let vote_request = locked.vote_request;
-        let mut held =
-            match decode_accepted(locked.schema, Bytes::copy_from_slice(record), Bytes::new()) {
-                Ok(held) => held,
-                Err(error) => return self.recover_corrupt(locked, record, error),
-            };
-        if matches!(vote_request.ask, PaxosRequest::Prepare { .. })
-            && let Some(info) = locked.schema.record_info(record)?.inline
-            && let Some(value) = &mut held.cell.content
-        {
-            value.inline = self.rows.newest(Family::Inline, locked.key)?.unwrap_or_default();
-            if let Err(error) = check_inline(Some(info), &value.inline) {
-                // A replica cannot vote on a corrupt record until the record is repaired (rule 9).
-                self.corrupt_rows.enqueue(vote_request.row, vote_request.partition);
-                return Err(error);
-            }
-        }
-        Ok(held)
-    }
+        let info = match locked.schema.record_info(record) { Ok(info) => info, Err(error) => return self.recover_corrupt(locked, record, error) };
+if locked.proposed.is_some() { return Ok(accepted_from_info(info, Bytes::new(), Bytes::new())); }
+let mut inline = Bytes::new();
+if info.inline.is_some() {
+inline = self.rows.newest(Family::Inline, locked.key)?.unwrap_or_default();
+if let Err(error) = check_inline(info.inline, &inline) {
+// A replica cannot vote on a corrupt record until the record is repaired (rule 9).
+self.corrupt_rows.enqueue(vote_request.row, vote_request.partition);
+return Err(error);
+}}
+Ok(accepted_from_info(info, Bytes::copy_from_slice(record), inline)) }
 
     /// Reconstructs the accepted state of a corrupt record. A `Prepare` fails, because no round may
     /// build on the record. An `Accept` of the same or a later value needs only the stored version,
