@@ -391,10 +391,11 @@ where
         if !self.rules.are_enough(&self.voter_config, &round.accepted) {
             return Step::Wait;
         }
-        
+
         match round.purpose {
             Purpose::WriteBack => {
-                let seen = ObservedValue { ballot: Some(round.ballot), cell: round.cell.clone() }; self.end(self.outcome_for(seen))
+                let seen = ObservedValue { ballot: Some(round.ballot), cell: round.cell.clone() };
+                self.end(self.outcome_for(seen))
             }
             Purpose::Supersede => self.end(Outcome::NotBegun),
             Purpose::CommitBase => {

@@ -326,12 +326,18 @@ impl ProposerDriver {
     /// Handles responses until the proposer has a next step or the current request times out.
     async fn await_response(&mut self, deadline: Monotonic) -> Step<Value> {
         if self.is_preparing && self.is_rewrite() {
-            return Box::pin(self.await_all_responses(deadline)).await; }
-let mut timeout = self.coordinator.context.clock.sleep_until(self.until.min(deadline));
-while let Either::Left((Some(response), _)) = select(self.responses.next(), &mut timeout).await {
-match self.handle_response(response) { Step::Wait => {}, step => return step }
-}
-self.proposer.time_out()
+            return Box::pin(self.await_all_responses(deadline)).await;
+        }
+        let mut timeout = self.coordinator.context.clock.sleep_until(self.until.min(deadline));
+        while let Either::Left((Some(response), _)) =
+            select(self.responses.next(), &mut timeout).await
+        {
+            match self.handle_response(response) {
+                Step::Wait => {}
+                step => return step,
+            }
+        }
+        self.proposer.time_out()
     }
 
     /// Waits for all responses, then passes the latest value to the proposer first, followed by the
@@ -553,10 +559,15 @@ self.proposer.time_out()
     /// missed the value.
     fn finish_in_background(mut self) {
         // Responses often arrive together, and then need no task.
-while let Some(Some(response)) = self.responses.next().now_or_never() { drop(self.handle_response(response)); }
-let acquire = || Arc::clone(&self.coordinator.background_permits).try_acquire_owned();
-let Some(Ok(permit)) = (!self.responses.is_empty()).then(acquire) else { self.record_missed_replicas(); return; };
-let tasks = Arc::clone(&self.coordinator.context.tasks);
+        while let Some(Some(response)) = self.responses.next().now_or_never() {
+            drop(self.handle_response(response));
+        }
+        let acquire = || Arc::clone(&self.coordinator.background_permits).try_acquire_owned();
+        let Some(Ok(permit)) = (!self.responses.is_empty()).then(acquire) else {
+            self.record_missed_replicas();
+            return;
+        };
+        let tasks = Arc::clone(&self.coordinator.context.tasks);
         let late = async move {
             while let Some(response) = self.responses.next().await {
                 drop(self.handle_response(response));

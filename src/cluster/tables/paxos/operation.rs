@@ -125,10 +125,8 @@ pub(super) fn to_row(value: Option<&Value>) -> RowContents {
 
 impl OperationKind {
     /// Converts the operation into the proposer's [`Intent`].
-    pub(super) fn intent(
-        &self,
-        schema: &Arc<dyn Schema>,
-    ) -> Intent<Value, ChangeAdapter> { match self {
+    pub(super) fn intent(&self, schema: &Arc<dyn Schema>) -> Intent<Value, ChangeAdapter> {
+        match self {
             Self::Read => Intent::Read,
             Self::Renewed => Intent::Renew,
             Self::Write(record, inline) => {
@@ -137,6 +135,7 @@ impl OperationKind {
             Self::Change(change) => Intent::Change(ChangeAdapter {
                 change: Arc::clone(change),
                 schema: Arc::clone(schema),
-            }), }
+            }),
+        }
     }
 }

@@ -43,7 +43,10 @@ impl Coordinator {
         let may_share = row.table == TableId::Registers && is_batchable(&operation.wanted);
         let row_guard = match may_share {
             true => row_lock.try_lock_owned().ok().filter(|_| !self.is_contended(row)),
-            false => match Arc::clone(&row_lock).try_lock_owned() { Ok(guard) => Some(guard), Err(_) => timeout_at(&*self.context.clock, deadline, row_lock.lock_owned()).await },
+            false => match Arc::clone(&row_lock).try_lock_owned() {
+                Ok(guard) => Some(guard),
+                Err(_) => timeout_at(&*self.context.clock, deadline, row_lock.lock_owned()).await,
+            },
         };
         let resolved = match row_guard {
             Some(_row_guard) => {

@@ -67,7 +67,9 @@ impl PaxosState {
 
     /// Records that a node voted.
     pub(super) fn record_vote(&self, node: NodeId) {
-        if !self.can_all_vote(&[node]) { self.abstainers.write().remove(&node); }
+        if !self.can_all_vote(&[node]) {
+            self.abstainers.write().remove(&node);
+        }
     }
 
     /// Returns whether all of `replicas` voted in their last response. This matters for blind
@@ -102,8 +104,9 @@ impl PaxosState {
     /// Returns the lock that serializes operations on a row.
     pub(super) fn row_lock(&self, row: &RowKey) -> Arc<tokio::sync::Mutex<()>> {
         // Reading from a slice cannot fail.
-let hash_of = |mut part: &[u8], seed| murmur3::murmur3_32(&mut part, seed).unwrap_or_default();
-let hash = hash_of(&row.sort, hash_of(&row.routing, 0));
+        let hash_of =
+            |mut part: &[u8], seed| murmur3::murmur3_32(&mut part, seed).unwrap_or_default();
+        let hash = hash_of(&row.sort, hash_of(&row.routing, 0));
         let stripe = usize::try_from(hash).unwrap_or_default() % LOCK_STRIPES;
         self.row_locks.get(stripe).map(Arc::clone).unwrap_or_default()
     }

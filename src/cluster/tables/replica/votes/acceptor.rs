@@ -162,12 +162,12 @@ impl Replica {
         let key = vote_request.row.stored(vote_request.partition);
         let votes = votes_key(vote_request.row.table, &key);
         // Prefetch, so that the code under the row lock reads only from memory.
-        self.rows.fetch(Family::Votes, &votes).await?;
         if vote_request.row.table == TableId::Objects && proposed.is_none() {
             self.rows.fetch(Family::Inline, &key).await?;
         }
         let mut never_accepted = false;
-        let cast = self.rows.update(vote_request.row.table.family(), key.clone(), |value| {
+        let row = (vote_request.row.table.family(), key.clone());
+        let cast = self.rows.update_pair(row, Some((Family::Votes, &votes)), |value, stored| {
             let partition =
                 self.standings().partition_now(vote_request.row, vote_request.partition);
             let vote_state = self.standings().vote_state(vote_request.row.table, partition);
@@ -180,7 +180,7 @@ impl Replica {
                 proposed: proposed.as_ref(),
                 row: value,
             };
-            self.cast(&locked, &mut never_accepted)
+            self.cast(&locked, stored, &mut never_accepted)
         });
         match (cast.await, proposed) {
             // No part of the batch is on disk, and no part ever will be.
@@ -209,17 +209,17 @@ impl Replica {
         }
     }
 
-    /// Decides a vote under the row lock. Sets `never_accepted` if this node has never accepted
-    /// the proposed ballot.
+    /// Decides a vote under the row lock, given the `stored` acceptor state. Sets `never_accepted`
+    /// if this node has never accepted the proposed ballot.
     fn cast(
         &self,
         locked: &LockedVote<'_>,
+        stored: Option<Bytes>,
         never_accepted: &mut bool,
     ) -> Result<RowUpdate<VoteOutcome>, ReplicationError> {
         let LockedVote { vote_request, proposed, .. } = *locked;
         let VoteRequest { row, partition, epoch, .. } = *vote_request;
         self.standings().check_epoch(row.table, partition, epoch)?;
-        let stored = self.rows.newest(Family::Votes, locked.votes)?;
         let acceptor = self.acceptor(locked, stored.as_ref());
         if self.declines_offer(locked, acceptor.as_ref().ok()) {
             return Ok(unchanged(PaxosResponse::Declined, None));
@@ -383,17 +383,24 @@ impl Replica {
         record: &[u8],
     ) -> Result<Accepted<Value>, ReplicationError> {
         let vote_request = locked.vote_request;
-        let info = match locked.schema.record_info(record) { Ok(info) => info, Err(error) => return self.recover_corrupt(locked, record, error) };
-if locked.proposed.is_some() { return Ok(accepted_from_info(info, Bytes::new(), Bytes::new())); }
-let mut inline = Bytes::new();
-if info.inline.is_some() {
-inline = self.rows.newest(Family::Inline, locked.key)?.unwrap_or_default();
-if let Err(error) = check_inline(info.inline, &inline) {
-// A replica cannot vote on a corrupt record until the record is repaired (rule 9).
-self.corrupt_rows.enqueue(vote_request.row, vote_request.partition);
-return Err(error);
-}}
-Ok(accepted_from_info(info, Bytes::copy_from_slice(record), inline)) }
+        let info = match locked.schema.record_info(record) {
+            Ok(info) => info,
+            Err(error) => return self.recover_corrupt(locked, record, error),
+        };
+        if locked.proposed.is_some() {
+            return Ok(accepted_from_info(info, Bytes::new(), Bytes::new()));
+        }
+        let mut inline = Bytes::new();
+        if info.inline.is_some() {
+            inline = self.rows.newest(Family::Inline, locked.key)?.unwrap_or_default();
+            if let Err(error) = check_inline(info.inline, &inline) {
+                // A replica cannot vote on a corrupt record until the record is repaired (rule 9).
+                self.corrupt_rows.enqueue(vote_request.row, vote_request.partition);
+                return Err(error);
+            }
+        }
+        Ok(accepted_from_info(info, Bytes::copy_from_slice(record), inline))
+    }
 
     /// Reconstructs the accepted state of a corrupt record. A `Prepare` fails, because no round may
     /// build on the record. An `Accept` of the same or a later value needs only the stored version,

@@ -38,10 +38,12 @@ impl Value {
     }
 
     /// Creates the value of an unconditional write for a proposer, which never inspects it. Each
-/// acceptor decodes and verifies the record.
-pub(crate) const fn undecoded(record: Bytes, inline: Bytes) -> Self { Self { record, inline, is_tombstone: false, origin: None } }
+    /// acceptor decodes and verifies the record.
+    pub(crate) const fn undecoded(record: Bytes, inline: Bytes) -> Self {
+        Self { record, inline, is_tombstone: false, origin: None }
+    }
 
-/// Returns the record with the version for `ballot`.
+    /// Returns the record with the version for `ballot`.
     pub(crate) fn with_ballot(
         &self,
         schema: &dyn Schema,
