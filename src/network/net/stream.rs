@@ -3,6 +3,7 @@
 use std::mem::replace;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use bytes::{Bytes, BytesMut};
 use quinn::{ReadError, RecvStream, SendStream, VarInt, WriteError};
 
@@ -170,7 +171,9 @@ pub(super) fn wrap_stream(
     let redirect_via = (link.class == ConnectionClass::Bulk).then(|| Arc::clone(link));
     let writer =
         StreamWriter { transport: WriteTransport::Quic(send), redirect_via: redirect_via.clone() };
-    (writer, StreamReader { redirect_via, ..StreamReader::new(receive) })
+    let mut reader = StreamReader::new(receive);
+    reader.redirect_via = redirect_via;
+    (writer, reader)
 }
 
 /// Error from reading a frame.
@@ -310,11 +313,21 @@ impl StreamReader {
     }
 
     /// Tells the peer to stop sending.
-    pub(super) fn stop(self, code: VarInt) {
-        match self.transport {
+    pub(super) fn stop(mut self, code: VarInt) {
+        match replace(&mut self.transport, ReadTransport::Broken) {
             ReadTransport::Quic(mut stream) => drop(stream.stop(code)),
             ReadTransport::Tcp(tcp) => tcp.stop(code),
             ReadTransport::Broken => {}
+        }
+    }
+}
+
+impl Drop for StreamReader {
+    /// Consumes the end of the stream if it has arrived. Most callers know the length of the data
+    /// and never read that far, and quinn would then send a needless `STOP_SENDING` frame.
+    fn drop(&mut self) {
+        if let ReadTransport::Quic(stream) = &mut self.transport {
+            drop(stream.read_chunk(usize::MAX, true).now_or_never());
         }
     }
 }
