@@ -4,7 +4,7 @@ use std::mem::replace;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use quinn::{ReadError, RecvStream, SendStream, VarInt, WriteError};
 
 use super::connection::PeerConnection;
@@ -80,6 +80,9 @@ impl WriteBuffer {
 pub(super) fn pack(frames: impl IntoIterator<Item = Frame>) -> Vec<Bytes> {
     let mut packed = WriteBuffer::default();
     for Frame { header, message } in frames {
+        let parts = [message.body.len(), message.attachment.len()];
+        let copied: usize = parts.into_iter().filter(|length| *length <= COPY_BYTES_MAX).sum();
+        packed.small.reserve(HEADER_BYTES + copied);
         packed.copy(&header.encode());
         packed.add(message.body);
         packed.add(message.attachment);
@@ -221,6 +224,13 @@ impl StreamReader {
 
     /// Reads the next header. Returns `None` if the peer finished the stream.
     pub(super) async fn header(&mut self) -> Result<Option<Header>, StreamReadError> {
+        if self.redirect_via.is_none()
+            && self.partial.is_empty()
+            && let Some(&fixed) = self.chunk.first_chunk::<HEADER_BYTES>()
+        {
+            self.chunk.advance(HEADER_BYTES);
+            return Ok(Some(Header::decode(&fixed)?));
+        }
         let Some(bytes) = self.take_prefix(HEADER_BYTES).await? else {
             return Ok(None);
         };
