@@ -22,7 +22,7 @@ mod tasks;
 pub mod timeline;
 mod workers;
 
-pub use bulk_runtime::BulkThreads;
+pub use bulk_runtime::{BulkThreads, SocketPoller};
 pub use clock::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
 pub use cpu::{UnsupportedCpu, check_cpu};
 pub use deferred_wake::{tuning, wake_deferred};

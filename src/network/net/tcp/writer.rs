@@ -121,7 +121,7 @@ impl BulkTcpWriter {
         chunks: &[Bytes],
     ) -> Option<ReservedConnection> {
         let is_large = chunks.iter().map(Bytes::len).sum::<usize>() >= REDIRECT_BYTES_MIN;
-        is_large.then(|| BulkTcpPool::take_outbound(link))?.map(ReservedConnection)
+        is_large.then(|| BulkTcpPool::take_outbound(link))??.polled_here().map(ReservedConnection)
     }
 
     /// Takes over `stream` after the redirect marker was written on it.
