@@ -82,7 +82,12 @@ impl<'a> DirectFile<'a> {
         STAGES.lend(|stage| self.write_through(stage, position, buffers))
     }
 
-    fn write_through(&self, stage: &mut [u8], mut position: u64, buffers: &[&[u8]]) -> io::Result<()> {
+    fn write_through(
+        &self,
+        stage: &mut [u8],
+        mut position: u64,
+        buffers: &[&[u8]],
+    ) -> io::Result<()> {
         // The staging buffer gives every byte the same offset within a page that it will have in
         // the file.
         let mut start = offset_in_page(position);

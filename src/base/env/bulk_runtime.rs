@@ -12,9 +12,9 @@ use std::cell::OnceCell;
 use std::future::poll_fn;
 use std::io;
 
-use tokio::net::TcpStream;
 use futures_util::future::BoxFuture;
 use rustix::process::{getpriority_process, setpriority_process};
+use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::real::TokioTasks;
@@ -88,7 +88,13 @@ impl BulkThreads {
             // If the priority cannot be lowered, bulk tasks still benefit from a separate queue.
             let _lowered = setpriority_process(None, nice);
         };
-        Builder::new_multi_thread().thread_name("bulk").enable_io().event_interval(EVENT_INTERVAL).on_thread_start(begin).build().map(Self)
+        Builder::new_multi_thread()
+            .thread_name("bulk")
+            .enable_io()
+            .event_interval(EVENT_INTERVAL)
+            .on_thread_start(begin)
+            .build()
+            .map(Self)
     }
 
     /// Returns a spawner that runs bulk tasks on this runtime and all other tasks on `main`.

@@ -17,7 +17,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Crc32c, encode_message};
 use quorate_base::ring::Layout;
 use quorate_base::types::{Key, Medium, boxed_future};
-use quorate_blob::{BlobWriteParams, BlobWriter, ExtentRef};
+use quorate_blob::{BlobWriteParams, BlobWriter, CHUNK_BYTES, ExtentRef};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageClass;
 
@@ -218,6 +218,9 @@ impl Catalog {
     ) -> Result<StoredBody, CatalogError> {
         let body_cipher = self.body_cipher(encryption)?;
         let mut encryptor = body_cipher.0.as_ref().map(|(_, key)| key.encryptor()).transpose()?;
+        if encryptor.is_none() && buffered.is_empty() {
+            body.prefer_chunks_of(CHUNK_BYTES);
+        }
         let (mut size, mut buffered) = (0u64, buffered.into_iter());
         loop {
             let next = match buffered.next() {

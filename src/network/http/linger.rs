@@ -61,7 +61,9 @@ impl RecoverableSocket {
             SocketPoller::Bulk if self.bulk_bytes <= MOVE_AFTER_BYTES => return Ok(()),
             SocketPoller::Bulk => {}
         }
-        if self.poller != current && let Some(stream) = self.stream.take() {
+        if self.poller != current
+            && let Some(stream) = self.stream.take()
+        {
             self.stream = Some(self.poller.move_here(stream)?);
             // The task may be waiting for the other direction, and the move discarded that waker.
             context.waker().wake_by_ref();

@@ -3,8 +3,8 @@
 use std::mem::replace;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use bytes::{Buf as _, Bytes, BytesMut};
+use futures_util::FutureExt;
 use quinn::{ReadError, RecvStream, SendStream, VarInt, WriteError};
 
 use super::connection::PeerConnection;
