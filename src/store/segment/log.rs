@@ -141,8 +141,8 @@ impl SegmentLog {
         )?;
         let queue_bytes_max = u32::try_from(options.queue_bytes_max.0).unwrap_or(u32::MAX).max(1);
         let deferred_bytes_max = queue_bytes_max / DEFERRAL_DIVISOR;
-let write_queue = Arc::new(WriteQueue {
- deferred_bytes_max: deferred_bytes_max as usize,
+        let write_queue = Arc::new(WriteQueue {
+            deferred_bytes_max: deferred_bytes_max as usize,
             queue: Mutex::new(Queue::default()),
             queue_capacity: Arc::new(Semaphore::new(usize::try_from(queue_bytes_max).unwrap_or(1))),
             wake: Arc::default(),
@@ -162,7 +162,7 @@ let write_queue = Arc::new(WriteQueue {
             segment_size: options.segment_size.0,
             compaction,
             tasks,
- request_bytes_max: queue_bytes_max - deferred_bytes_max,
+            request_bytes_max: queue_bytes_max - deferred_bytes_max,
             _task: task,
         };
         let inner = Arc::new(inner);
@@ -436,7 +436,9 @@ impl WriteQueue {
             return Err(stopped.clone());
         }
         match &work {
-            Work::Extent(_, _, Action::Chunk { payload, .. }) if payload.len() >= FULL_CHUNK_BYTES => {
+            Work::Extent(_, _, Action::Chunk { payload, .. })
+                if payload.len() >= FULL_CHUNK_BYTES =>
+            {
                 queue.deferred_bytes += payload.len() + HEADER_BYTES;
                 queue.is_due |= queue.deferred_bytes > self.deferred_bytes_max;
             }
