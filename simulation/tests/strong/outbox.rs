@@ -19,6 +19,7 @@ use quorate_registry::settings::{
 use quorate_registry::{BucketRecord, RegistryError, Versioning};
 use quorate_simulation::coverage::ArmedCrash;
 use quorate_simulation::io_counters;
+use quorate_simulation::network::LinkQuality;
 use quorate_store::Family;
 
 use crate::strong::harness::{TestCluster, id, key, with_cluster};
@@ -136,22 +137,31 @@ async fn put_steadily(harness: &TestCluster, count: u8, interval: Duration) {
 }
 
 #[test]
-fn acknowledgements_of_separate_writes_share_their_commits() {
+fn acknowledgements_of_separate_writes_start_together() {
     with_cluster(90, Level::Strong, |harness| async move {
         let (target, time) = (Target::subscribe(&harness).await, harness.cluster.world().time());
         harness.sleep(5).await;
-        put_steadily(&harness, 60, Duration::from_millis(1)).await;
+        let tick = Duration::from_millis(1);
+        let quality = LinkQuality { latency_min: tick, latency_max: tick, ..<_>::default() };
+        for (from, to) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
+            harness.cluster.world().network().set_quality(id(from), id(to), quality);
+        }
+        put_steadily(&harness, 60, tick).await;
         time.sleep(Duration::from_millis(80)).await;
         assert_eq!(target.kinds().len(), 60);
         assert!(has_pending_changes(&harness));
 
         let _before = io_counters::take();
-        time.sleep(Duration::from_millis(250)).await;
-        let spent = io_counters::take();
+        let mut syncs_by_tick = Vec::new();
+        for _ in 0..250 {
+            time.sleep(tick).await;
+            syncs_by_tick.push(io_counters::take().syncs);
+        }
+        syncs_by_tick.retain(|syncs| *syncs > 0);
 
         assert!(!has_pending_changes(&harness));
-        // A separate acknowledgement takes two syncs on each of the three replicas.
-        assert!(spent.syncs < 60, "{spent:?}");
+        // Separate acknowledgements would commit during 60 ticks, like their writes.
+        assert!(syncs_by_tick.len() <= 20, "{syncs_by_tick:?}");
     });
 }
 
