@@ -106,12 +106,12 @@ struct TestCli {
     bench: BenchArgs,
 }
 
-/// Runs the workload briefly and returns its JSON report and exit status.
+/// Runs the workload once for each key, and returns its JSON report and exit status.
 async fn bench(server: &Server, operation: &str) -> (Value, Exit) {
     let url = format!("http://{}", server.address());
     let line = format!(
         "bench {operation} --endpoint {url} --bucket b --size 5000B --keys 20 --concurrency 4 \
-         --duration 500ms --access-key-id id --secret-access-key s"
+         --once --duration 60s --access-key-id id --secret-access-key s"
     );
     let args = TestCli::parse_from(line.split_whitespace()).bench;
     let report = run(args, OutputFormat::Json).await.unwrap();
@@ -128,7 +128,7 @@ async fn every_operation_is_measured() {
         let measured = &report["measured"][0];
         assert_eq!(exit, Exit::Ok, "{report}");
         assert_eq!(measured["operation"], operation);
-        assert!(measured["operations"].as_u64().unwrap() >= 20, "{report}");
+        assert_eq!(measured["operations"], 20, "{report}");
         assert!(measured["latency_ms"]["p99"].as_f64().unwrap() > 0.0);
         assert_eq!(report["errors"], serde_json::json!({}));
     }
@@ -137,7 +137,7 @@ async fn every_operation_is_measured() {
 #[tokio::test]
 async fn conditions_are_sent() {
     let (server, objects) = start_mock_bucket(MockBehavior::Correct).await;
-    // The `get` workload first writes all keys, regardless of the duration.
+    // The `get` workload first writes all keys.
     bench(&server, "get").await;
 
     let (again, _) = bench(&server, "create").await;
@@ -146,7 +146,7 @@ async fn conditions_are_sent() {
 
     for report in [again, replaced] {
         assert_eq!(report["measured"], serde_json::json!([]), "{report}");
-        assert!(report["errors"]["412"].as_u64().unwrap() >= 4, "{report}");
+        assert_eq!(report["errors"]["412"], 20, "{report}");
     }
 }
 
