@@ -53,7 +53,16 @@ pub(super) async fn head(
     version: &RemoteVersion,
 ) -> Result<Option<HeaderMap>, RemoteError> {
     match client.execute(read(Method::HEAD, version)).await {
-        Err(error) if error.status() == Some(400) => Ok(None),
+        Err(error) if error.status() == Some(400) => {
+            // A response to HEAD has no error code, and an expired session or a deleted KMS key has
+            // the same status.
+            let probe = read(Method::GET, version).header("range", "bytes=0-0");
+            match client.execute(probe).await {
+                Err(cause) if cause.code() == "InvalidRequest" => Ok(None),
+                Err(cause) => Err(cause),
+                Ok(_) => Err(error),
+            }
+        }
         result => result.map(Some),
     }
 }
