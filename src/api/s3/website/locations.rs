@@ -54,7 +54,7 @@ impl RequestedUrl<'_> {
     }
 
     fn with_query(&self, url: String) -> String {
-        match self.query {
+        match self.query.filter(|query| !query.is_empty()) {
             Some(query) => format!("{url}?{}", utf8_percent_encode(query, NOT_IN_URL)),
             None => url,
         }
@@ -98,5 +98,10 @@ mod tests {
         assert_eq!(url("a/b", Some("q")).with_trailing_slash(), "/a/b/?q");
         assert_eq!(url("/other.test", None).with_trailing_slash(), "/%2Fother.test/");
         assert_eq!(url("\\other.test", None).with_trailing_slash(), "/%5Cother.test/");
+    }
+
+    #[test]
+    fn empty_query_adds_no_question_mark() {
+        assert_eq!(url("a", Some("")).with_query("/b".to_owned()), "/b");
     }
 }
