@@ -136,7 +136,8 @@ impl LoadGenerator {
             prefix: args.prefix.clone(),
             keys: args.keys.or(bounded.then_some(DEFAULT_KEYS)),
             reads: args.reads,
-            uses_keys_once: args.once || matches!(args.operation, Operation::Create | Operation::Delete),
+            uses_keys_once: args.once
+                || matches!(args.operation, Operation::Create | Operation::Delete),
             next: AtomicU64::new(0),
             progress: Progress::default(),
         }
