@@ -108,6 +108,16 @@ def test_a_rejected_upload_does_not_affect_the_next_request(cluster, bucket, pro
     assert client.list_objects_v2(Bucket=bucket)["KeyCount"] == 0
 
 
+def test_caddy_does_not_ask_for_the_body_of_a_rejected_upload(proxies: dict[str, Proxy]) -> None:
+    """Otherwise, Caddy can close the connection while the client sends, and the client never sees the error."""
+    proxy = proxies["caddyfile"]
+    context = ssl.create_default_context(cafile=proxy.certificate)
+    headers = {"Host": f"{DOMAIN}:{proxy.port}", "Expect": "100-continue", "Content-Length": "1"}
+    with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", proxy.port, timeout=30, context=context)) as peer:
+        peer.request("PUT", "/no-such-bucket/k", headers=headers)
+        assert peer.sock.recv(12) == b"HTTP/1.1 404"
+
+
 def test_what_is_stored_packed_stays_packed_behind_a_proxy(cluster, bucket, proxy):
     client, body = proxy.client(cluster), gzip.compress(b"x" * 9999)
     client.put_object(Bucket=bucket, Key="k", Body=body, ContentEncoding="gzip", ACL="public-read")
