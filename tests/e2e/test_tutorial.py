@@ -12,8 +12,8 @@ import pytest
 from cluster import BINARY, WORKER
 from manual import PATIENCE, ROOT, commands, shell
 
-# The local cluster needs consecutive ports, so it stays below the range of `free_port`.
-FIRST_PORT = 18000 + 100 * WORKER
+# The local cluster needs consecutive ports, so it stays between the ranges of `free_port` and of the kernel.
+FIRST_PORT = 31000 + 100 * WORKER
 VARIABLE = re.compile(r"pid \d+|\d+(?= partition replicas)|(?<=minimum: )\d+|127\.0\.0\.1:\d+|[\d.]+ (?:[KMGT]i)?B\b")
 
 
