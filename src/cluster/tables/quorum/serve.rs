@@ -98,23 +98,14 @@ impl QuorumCoordinator {
                 let row = row.key();
                 let (purpose, electorate) = (WritePurpose::Round { begun }, Some(electorate));
                 let epoch = Some(Epoch(layout));
-                match self.locate_as_voter(layout, &row, n) {
-                    Err(reply) => (reply, Bytes::new()),
-                    Ok(partition) => {
-                        let (row, ask, inline) = (&row, &ask, &attachment);
-                        let vote = VoteRequest {
-                            row,
-                            partition,
-                            n,
-                            purpose,
-                            epoch,
-                            electorate,
-                            ask,
-                            inline,
-                        };
-                        Box::pin(self.vote(vote)).await?
-                    }
-                }
+                let partition = match self.locate_as_voter(layout, &row, n) {
+                    Err(reply) => return Ok((reply, Bytes::new())),
+                    Ok(partition) => partition,
+                };
+                let (row, ask, inline) = (&row, &ask, &attachment);
+                let vote =
+                    VoteRequest { row, partition, n, purpose, epoch, electorate, ask, inline };
+                Box::pin(self.vote(vote)).await?
             }
             ReplicaRequest::Electorate { ask } => {
                 let known = Box::pin(self.replica.electorates().handle_request(ask)).await;
