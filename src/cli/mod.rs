@@ -55,7 +55,6 @@ mod server;
 mod settings;
 mod signing;
 mod site;
-mod startup_code;
 mod status;
 mod stop_check;
 mod table;

@@ -25,7 +25,7 @@ use super::config_source::{
 };
 use super::minio::MinioFlags;
 use super::report::Report;
-use super::{startup_code, value_parsers};
+use super::value_parsers;
 
 #[derive(Args, Debug)]
 pub(super) struct ServerArgs {
@@ -176,8 +176,7 @@ struct StartupMessage {
 }
 
 impl StartupMessage {
-    /// Prints the message and releases the startup code when the node becomes ready, and then stays
-    /// pending forever.
+    /// Prints the message when the node becomes ready, and then stays pending forever.
     async fn print_when_ready(
         self,
         is_ready: oneshot::Receiver<()>,
@@ -197,7 +196,6 @@ impl StartupMessage {
                 ),
                 _ => log::info!("ready: S3 is at {s3}"),
             }
-            startup_code::release();
         }
         std::future::pending().await
     }
