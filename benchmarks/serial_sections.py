@@ -26,7 +26,7 @@ SECTIONS = {
     "Commit queue": r"Committer::(enqueue|pending|watch|next_group|finish|queue_capacity)",
     "Timer wheel": r"time::handle::Handle>?::(reregister|clear_entry|process_at_time)",
     "Blocking pool": r"blocking::pool::Spawner::spawn",
-    "Peer table and routes": r"ConnectionManager::(find_)?peer|net::peer::(Route::(live|step)|Peer::address)",
+    "Peer table and routes": r"ConnectionManager::(find_)?peer|net::peer::(Route|Peer)::|PendingCalls::",
     "Hybrid clock": r"NodeContext(::now|::check_timestamp| as .*FrameMetadata>)|HybridClock::",
     "Paxos tables": r"PaxosState::|BallotGenerator::|BatchQueues::|::is_contended",
     "Other mutexes": r"admission::Permit|activity::Activity::|LastResponses::|StorageClasses::",
