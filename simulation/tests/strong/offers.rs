@@ -8,7 +8,7 @@ use quorate_catalog::{CatalogError, KvBase, WriteCondition};
 use quorate_cluster::membership::facts;
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{BucketSettings, KvMode};
-use quorate_registry::{CreateBucket, OwnerId};
+use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::io_counters;
 use quorate_store::Family;
 
@@ -38,10 +38,24 @@ async fn first_value(harness: &TestCluster) -> String {
     etag
 }
 
-/// Writes the key through node 2 over a link that delays the write to node 3, and returns its ETag.
-async fn write_past_third_node(harness: &TestCluster) -> String {
+/// Creates a bucket of registers, and waits until the cluster has settled.
+async fn register_bucket(harness: &TestCluster) -> Arc<BucketRecord> {
+    let (name, owner) = ("registers".parse().unwrap(), OwnerId("o".to_owned()));
+    let settings = Arc::new(BucketSettings { kv: KvMode::Strong, ..BucketSettings::default() });
+    let request = CreateBucket { settings, ..CreateBucket::new(name, owner, Level::Strong) };
+    let bucket = Box::pin(harness.node(1).registry().create_bucket(request)).await.unwrap();
+    harness.sleep(15).await;
+    bucket
+}
+
+fn delay_second_to_third(harness: &TestCluster) {
     let network = harness.cluster.world().network();
     network.set_quality(id(2), id(3), network.usual_quality().slow(Duration::from_millis(300)));
+}
+
+/// Writes the key through node 2 over a link that delays the write to node 3, and returns its ETag.
+async fn write_past_third_node(harness: &TestCluster) -> String {
+    delay_second_to_third(harness);
     Box::pin(harness.put(2, "k", "second", WriteCondition::Always)).await.unwrap()
 }
 
@@ -49,12 +63,7 @@ async fn write_past_third_node(harness: &TestCluster) -> String {
 fn plain_and_conditional_register_writes_take_one_round_trip() {
     const WRITES: u64 = 50;
     with_cluster(120, Level::Strong, |harness| async move {
-        let (name, owner) = ("registers".parse().unwrap(), OwnerId("o".to_owned()));
-        let settings = Arc::new(BucketSettings { kv: KvMode::Strong, ..BucketSettings::default() });
-        let request = CreateBucket { settings, ..CreateBucket::new(name, owner, Level::Strong) };
-        let node = harness.node(1);
-        let bucket = node.registry().create_bucket(request).await.unwrap();
-        harness.sleep(15).await;
+        let (node, bucket) = (harness.node(1), register_bucket(&harness).await);
 
         for (name, base) in [("plain", KvBase::Anything), ("conditional", KvBase::Nothing)] {
             let _before = io_counters::take();
@@ -109,13 +118,24 @@ fn condition_that_holds_only_on_a_stale_gateway_fails() {
 #[test]
 fn condition_that_fails_only_on_a_stale_gateway_holds() {
     with_cluster(123, Level::Strong, |harness| async move {
-        first_value(&harness).await;
-        let current = write_past_third_node(&harness).await;
+        // The test uses a register, because the early check of an S3 condition can repair the gateway.
+        let (bucket, key) = (register_bucket(&harness).await, key("k"));
+        let read = async || {
+            let node = harness.node(1);
+            Box::pin(node.catalog.kv().get(&bucket, &key, Level::Strong)).await.unwrap()
+        };
+        let write = async |via: u8, base: KvBase, length: usize| {
+            let (node, value) = (harness.node(via), Bytes::from(vec![0; length]));
+            Box::pin(node.catalog.kv().put(&bucket, &key, (Level::Strong, base), value)).await
+        };
+        delay_second_to_third(&harness);
+        write(2, KvBase::Anything, 1).await.unwrap();
+        let current = read().await.context.unwrap();
 
-        swap(&harness, 3, current, "third").await.unwrap();
+        write(3, KvBase::Seen(current), 2).await.unwrap();
 
         assert_eq!(count(&harness, DECIDED), 0);
-        assert_eq!(harness.text(1, "k").await.as_deref(), Some("third"));
+        assert_eq!(read().await.values[0].value.len(), 2);
     });
 }
 
