@@ -69,10 +69,7 @@ const EVENT_INTERVAL: u32 = 4;
 /// Runs the node on all cores until it receives a stop signal.
 pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let runtime = builder
-        .event_interval(EVENT_INTERVAL.max(quorate_base::env::tuning(0)))
-        .enable_all()
-        .build();
+    let runtime = builder.event_interval(EVENT_INTERVAL).enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;
     // The bulk transfer threads must be dropped before the runtime. Variables are dropped in
     // reverse order, so the threads are declared after the runtime.

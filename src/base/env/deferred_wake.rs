@@ -20,15 +20,6 @@ pub fn wake_deferred(waker: &Waker) {
     }
 }
 
-/// Returns one of the comma-separated numbers in `BATCH_TUNING`, or zero.
-#[must_use]
-pub fn tuning(index: usize) -> u32 {
-    static VALUES: std::sync::LazyLock<Vec<u32>> = std::sync::LazyLock::new(|| {
-        std::env::var("BATCH_TUNING").unwrap_or_default().split(',').flat_map(str::parse).collect()
-    });
-    VALUES.get(index).copied().unwrap_or(0)
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::{Arc, mpsc};

@@ -25,7 +25,7 @@ mod workers;
 pub use bulk_runtime::{BulkThreads, SocketPoller};
 pub use clock::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
 pub use cpu::{UnsupportedCpu, check_cpu};
-pub use deferred_wake::{tuning, wake_deferred};
+pub use deferred_wake::wake_deferred;
 pub use entropy::Entropy;
 pub use future_set::FutureSet;
 pub use real::{OsClock, OsEntropy, TokioTasks};

@@ -125,8 +125,7 @@ impl PeerConnection {
         };
         let frame = self.frame(FrameKind::Request, service, waiter.id, deadline, request);
         // The requests of one batch share a lane, so that the peer reads them together.
-        let lane =
-            &self.lanes[self.writer.passes() % (LANES - quorate_base::env::tuning(1) as usize)];
+        let lane = &self.lanes[self.writer.passes() % LANES];
         let clock = &*self.manager.clock;
         if let Err(error) = lane.try_send(frame) {
             let mpsc::error::TrySendError::Full(frame) = error else {

@@ -228,13 +228,6 @@ fn transport_config(
     let mut discovery = MtuDiscoveryConfig::default();
     discovery.upper_bound(MTU_MAX);
     let mut config = TransportConfig::default();
-    if purpose == ConnectionPurpose::Control && quorate_base::env::tuning(2) > 0 {
-        let mut acks = quinn::AckFrequencyConfig::default();
-        acks.ack_eliciting_threshold(quorate_base::env::tuning(2).into());
-        let mut cubic = quinn::congestion::CubicConfig::default();
-        cubic.initial_window(256 << 10);
-        config.ack_frequency_config(Some(acks)).congestion_controller_factory(Arc::new(cubic));
-    }
     config
         .max_idle_timeout(Some(idle))
         .keep_alive_interval(Some(limits.keep_alive))

@@ -37,7 +37,6 @@ pub(super) struct LaneWriter {
     new_lanes: mpsc::Sender<Lane>,
     waker: RwLock<Waker>,
     passes: AtomicUsize,
-    queued: AtomicUsize,
 }
 
 impl LaneWriter {
@@ -45,10 +44,7 @@ impl LaneWriter {
     pub(super) fn new() -> (Self, mpsc::Receiver<Lane>) {
         let (new_lanes, receiver) = mpsc::channel(1);
         let waker = RwLock::new(Waker::noop().clone());
-        (
-            Self { new_lanes, waker, passes: AtomicUsize::new(0), queued: AtomicUsize::new(0) },
-            receiver,
-        )
+        (Self { new_lanes, waker, passes: AtomicUsize::new(0) }, receiver)
     }
 
     /// Adds the response half of a lane that the peer has opened, and returns its queue.
@@ -61,10 +57,6 @@ impl LaneWriter {
 
     /// Schedules a pass over all lanes. A sender must call this method after it has queued a frame.
     pub(super) fn schedule(&self) {
-        self.queued.fetch_add(1, Ordering::Relaxed);
-        if quorate_base::env::tuning(5) > 0 {
-            return self.waker.read().wake_by_ref();
-        }
         wake_deferred(&self.waker.read());
     }
 
@@ -75,17 +67,10 @@ impl LaneWriter {
 
     /// Writes `lanes` and all lanes that are added later, until the future is dropped.
     pub(super) async fn run(&self, mut lanes: Vec<Lane>, mut new_lanes: mpsc::Receiver<Lane>) {
-        let mut rounds = 0;
         poll_fn(|context| {
             if !self.waker.read().will_wake(context.waker()) {
                 self.waker.write().clone_from(context.waker());
             }
-            if self.queued.swap(0, Ordering::Relaxed) > 0 && rounds < quorate_base::env::tuning(4) {
-                rounds += 1;
-                wake_deferred(context.waker());
-                return Poll::Pending;
-            }
-            rounds = 0;
             self.passes.fetch_add(1, Ordering::Relaxed);
             while let Poll::Ready(Some(lane)) = new_lanes.poll_recv(context) {
                 lanes.push(lane);

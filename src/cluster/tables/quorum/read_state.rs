@@ -65,11 +65,7 @@ impl<'a> QuorumRead<'a> {
         row: &'a RowKey,
         want: ReadDetail,
     ) -> Self {
-        let (me, peers) = (coordinator.context.node, &*coordinator.peers);
-        let mut candidates = plan.candidates(me, peers);
-        if quorate_base::env::tuning(3) > 0 && candidates.len() == 3 {
-            candidates.sort_by_key(|node| (*node < me, *node));
-        }
+        let candidates = plan.candidates(coordinator.context.node, &*coordinator.peers);
         let mut read = Self {
             coordinator,
             plan,
