@@ -12,6 +12,7 @@ use quorate_catalog::{
     BacklogLimit, CatalogError, DeletionRequest, Delivery, DeliveryError, DeliveryRequest,
     ObjectSettings, OverflowPolicy, ReplicationStatus, WriteCondition,
 };
+use quorate_cluster::membership::facts;
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{
     EventKind, NotificationRule, Purpose, ReplicationRule, SubscriptionRules,
@@ -259,39 +260,62 @@ fn acknowledgement_does_not_change_the_modification_time() {
     });
 }
 
+/// Isolates node 1 during its writes, and checks that exactly those that took effect have an event.
+async fn isolate_during_writes(harness: TestCluster) {
+    let target = Target::subscribe(&harness).await;
+    let (time, step) = (harness.cluster.world().time(), Duration::from_micros(400));
+    // The writes are in all stages of their rounds when their gateway is cut off.
+    let write = async |number: u32| {
+        time.sleep(step * number).await;
+        let name = number.to_string();
+        drop(Box::pin(harness.put(1, &name, "a", WriteCondition::Always)).await);
+    };
+    let isolate = async {
+        time.sleep(step * 150).await;
+        harness.isolate(1);
+    };
+    join(join_all((0..150).map(write)), isolate).await;
+    harness.sleep(30).await;
+    let mut happened = Vec::new();
+    for name in (0..150).map(|number| number.to_string()) {
+        let absent = Box::pin(harness.put(2, &name, "bb", WriteCondition::Absent)).await;
+        happened.extend(matches!(absent, Err(CatalogError::ConditionFailed)).then_some(name));
+    }
+    (2..=3).for_each(|other| harness.heal(1, other));
+    harness.sleep(60).await;
+
+    let events = target.events.lock().clone();
+    let mut reported: Vec<_> = events.into_iter().filter(|it| it.2 == 1).map(|it| it.0).collect();
+    reported.sort();
+    reported.dedup();
+    happened.sort();
+    assert!((1..150).contains(&happened.len()), "{happened:?}");
+    assert_eq!(reported, happened);
+}
+
+#[test]
+fn interrupted_offer_has_an_event_only_if_it_took_effect() {
+    with_cluster(84, Level::Strong, |harness| Box::pin(isolate_during_writes(harness)));
+}
+
 #[test]
 fn write_that_only_an_isolated_replica_accepted_has_no_event() {
     with_cluster(84, Level::Strong, |harness| async move {
-        let target = Target::subscribe(&harness).await;
-        let (time, step) = (harness.cluster.world().time(), Duration::from_micros(400));
-        // The writes are in all stages of their rounds when their gateway is cut off.
-        let write = async |number: u32| {
-            time.sleep(step * number).await;
-            let name = number.to_string();
-            drop(Box::pin(harness.put(1, &name, "a", WriteCondition::Always)).await);
-        };
-        let isolate = async {
-            time.sleep(step * 150).await;
-            harness.isolate(1);
-        };
-        join(join_all((0..150).map(write)), isolate).await;
-        harness.sleep(30).await;
-        let mut happened = Vec::new();
-        for name in (0..150).map(|number| number.to_string()) {
-            let absent = Box::pin(harness.put(2, &name, "bb", WriteCondition::Absent)).await;
-            happened.extend(matches!(absent, Err(CatalogError::ConditionFailed)).then_some(name));
+        // With an offer, a gateway never accepts before its peers. An older peer prevents offers.
+        let older = (facts::SMALL_REQUEST_REVISION - 1).to_string();
+        harness.sleep(5).await;
+        harness.node(3).membership.gossip().publish(facts::REVISION, older);
+        harness.sleep(10).await;
+        // Slow links keep many accepts in flight.
+        let network = harness.cluster.world().network();
+        for (from, to) in [(1, 2), (1, 3), (2, 1), (3, 1)] {
+            network.set_quality(
+                id(from),
+                id(to),
+                network.usual_quality().slow(Duration::from_millis(8)),
+            );
         }
-        (2..=3).for_each(|other| harness.heal(1, other));
-        harness.sleep(60).await;
-
-        let events = target.events.lock().clone();
-        let mut reported: Vec<_> =
-            events.into_iter().filter(|it| it.2 == 1).map(|it| it.0).collect();
-        reported.sort();
-        reported.dedup();
-        happened.sort();
-        assert!((1..150).contains(&happened.len()), "{happened:?}");
-        assert_eq!(reported, happened);
+        Box::pin(isolate_during_writes(harness)).await;
     });
 }
 
