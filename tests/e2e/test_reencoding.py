@@ -251,6 +251,7 @@ def test_removing_a_dead_node_of_six_reencodes_from_the_remaining_fragments(zone
         create(cluster, bucket, "--level", bucket)
         for key in keys:
             put(client, bucket, key)
+            wait_until_replicated(first, bucket, key)
     until(lambda: all(codes(first, bucket, keys) == {"4+2"} for bucket in buckets), PATIENCE, cluster.tails)
     kill(first, [cluster.nodes[5]])
 
