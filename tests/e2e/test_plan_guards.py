@@ -105,6 +105,8 @@ def test_cancelling_the_growth_of_one_node_keeps_a_majority_of_the_voters(small_
     cluster = small_cluster(1)
     first = cluster.nodes[0]
     bodies = fill(first, "triple")
+    # A pause holds a plan only at its handoffs. Without this bucket, n1 has none, and the plan could finish.
+    fill(first, "single", "--n", "1", count=0)
     grow_and_pause(cluster, 2)
     wait_for(first, lambda: all(member["decides"] for member in admin(first, "layout")[1]["members"]))
     cluster.nodes[1 + victim].kill()
