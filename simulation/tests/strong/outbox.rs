@@ -261,9 +261,9 @@ fn acknowledgement_does_not_change_the_modification_time() {
 }
 
 /// Isolates node 1 during its writes, and checks that exactly those that took effect have an event.
-async fn isolate_during_writes(harness: TestCluster) {
+async fn isolate_during_writes(harness: Arc<TestCluster>) {
     let target = Target::subscribe(&harness).await;
-    let (time, step) = (harness.cluster.world().time(), Duration::from_micros(400));
+    let (time, step) = (harness.cluster.world().time(), Duration::from_millis(1));
     // The writes are in all stages of their rounds when their gateway is cut off.
     let write = async |number: u32| {
         time.sleep(step * number).await;
