@@ -99,7 +99,7 @@ struct State {
     touched: BTreeMap<Family, u64>,
     scan_cache: ScanSummaries,
     watchers: Vec<(u64, Reply)>,
-    /// The callers whose batches are durable, until the commit task wakes them.
+    /// The callers whose batches are durable, until they are woken.
     committed: Vec<(Reply, OwnedSemaphorePermit)>,
     enqueued: u64,
     durable: u64,
@@ -311,7 +311,7 @@ impl Committer {
         let mut state = self.state.lock();
         let count = state.queue.len().min(self.limits.group_count_max);
         let (batches, waiting) = (Vec::with_capacity(count), Vec::with_capacity(count));
-        let mut group = Group { through: 0, batches, waiting };
+        let mut group = Group { batches, waiting, ..Group::default() };
         let mut bytes = 0;
         while let Some(next) = state.queue.front() {
             bytes += next.batch.weight();
@@ -324,6 +324,7 @@ impl Committer {
             group.batches.push(next.batch);
             group.waiting.push((next.reply, next._permit));
         }
+        group.is_full = !state.queue.is_empty();
         (!group.batches.is_empty()).then_some(group)
     }
 
@@ -335,6 +336,15 @@ impl Committer {
             state.remove_from_overlay(group.through, batch);
         }
         state.committed = group.waiting;
+    }
+
+    /// Completes the updates that wait for batches which are now durable.
+    fn wake_callers(&self) {
+        let mut state = self.state.lock();
+        let (durable, committed) = (state.durable, std::mem::take(&mut state.committed));
+        let watchers = state.watchers.extract_if(.., |(number, _)| *number <= durable).collect();
+        drop(state);
+        send_results(committed, watchers, &Ok(()));
     }
 
     /// Returns the number of groups that have failed.
@@ -390,36 +400,39 @@ impl QueuedWriter for Committer {
         Arc::clone(&self.wake)
     }
 
-    /// Commits one group. The next run starts from an async thread, so groups grow while those
-    /// threads are busy, and a lone write waits for nothing.
+    /// Commits groups until one is not full. The next run starts from an async thread, so groups
+    /// grow while those threads are busy, and neither a lone write nor a backlog waits.
     fn run(&self) {
-        let Some(group) = self.next_group() else { return };
-        let timer = COMMIT_LATENCY.start_timer();
-        let durability = match is_planted(Mutation::SkipRowSync) {
-            true => Durability::Derived,
-            false => Durability::Synced,
-        };
-        let written = self.meta.write(&group.batches, durability);
-        timer.observe_duration();
-        match written {
-            Ok(()) => self.finish(group),
-            Err(error) => {
-                log::error!(%error, batches = group.batches.len(), "row commits failed");
-                self.fail(group, error.into_stopped());
+        while let Some(group) = self.next_group() {
+            let is_full = group.is_full;
+            let timer = COMMIT_LATENCY.start_timer();
+            let durability = match is_planted(Mutation::SkipRowSync) {
+                true => Durability::Derived,
+                false => Durability::Synced,
+            };
+            let written = self.meta.write(&group.batches, durability);
+            timer.observe_duration();
+            match written {
+                Ok(()) => self.finish(group),
+                Err(error) => {
+                    log::error!(%error, batches = group.batches.len(), "row commits failed");
+                    self.fail(group, error.into_stopped());
+                }
             }
+            if !is_full {
+                return;
+            }
+            self.wake_callers();
         }
     }
 
     fn after_run(&self) {
+        self.wake_callers();
         let mut state = self.state.lock();
-        let (durable, committed) = (state.durable, std::mem::take(&mut state.committed));
-        let watchers = state.watchers.extract_if(.., |(number, _)| *number <= durable).collect();
         state.running = !state.queue.is_empty();
         if state.running {
             self.wake.notify_one();
         }
-        drop(state);
-        send_results(committed, watchers, &Ok(()));
     }
 
     fn reject_all(&self) {
@@ -430,6 +443,8 @@ impl QueuedWriter for Committer {
 #[derive(Default)]
 struct Group {
     through: u64,
+    /// Whether a limit kept queued batches out of the group.
+    is_full: bool,
     batches: Vec<Batch>,
     waiting: Vec<(Reply, OwnedSemaphorePermit)>,
 }

@@ -56,7 +56,7 @@ impl Wake for WakingThreads {
 }
 
 #[tokio::test]
-async fn callers_of_all_groups_are_woken_from_the_async_thread() {
+async fn callers_are_woken_from_the_async_thread_unless_their_group_was_full() {
     let directory = tempfile::tempdir().unwrap();
     let (_, rows) = start(directory.path(), CommitLimits { group_count_max: 4, ..<_>::default() });
     let threads = Arc::new(WakingThreads::default());
@@ -68,7 +68,9 @@ async fn callers_of_all_groups_are_woken_from_the_async_thread() {
 
     rows.barrier().await.unwrap();
 
-    assert_eq!(*threads.0.lock(), [thread::current().id(); 10]);
+    let is_async: Vec<bool> =
+        threads.0.lock().iter().map(|id| *id == thread::current().id()).collect();
+    assert_eq!(is_async, [&[false; 8][..], &[true; 2]].concat());
     assert_eq!(rows.get(Family::Votes, b"vote").unwrap().unwrap(), vec![9_u8]);
     assert_eq!(rows.waiting(), 0);
 }
