@@ -172,6 +172,7 @@ impl<V: Content> Acceptor<V> {
     /// as an accept at `ballot`. If not, the caller must store nothing. An acceptor that has reached
     /// `ballot` cannot store the offer, so it gives its ordinary response.
     #[must_use]
+    #[doc(hidden)]
     pub fn admits_offer(
         &self,
         rules: &impl Rules,

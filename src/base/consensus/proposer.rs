@@ -186,6 +186,7 @@ where
     ///
     /// Returns `None` if the prepare phase must continue. That includes a failed condition, because
     /// the value that failed it may be stale (rule 6).
+    #[doc(hidden)]
     pub fn offer(&mut self) -> Option<(Offer, AcceptorRequest<V>)> {
         let (Phase::Preparing(round), Intent::Change(change)) = (&self.phase, &self.intent) else {
             return None;
