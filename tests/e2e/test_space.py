@@ -2,16 +2,16 @@
 
 import concurrent.futures
 import contextlib
+import http.client
 import os
 import threading
 import time
 import urllib.request
 
-from botocore.exceptions import BotoCoreError, ClientError
-
 from cluster import FEW_PARTITIONS, until
 from content import KIB, MIB, data
 from membership import small_cluster
+from refusals import presigned
 
 # Small, so that a minute shows what else takes hours.
 QUICK = """
@@ -198,10 +198,13 @@ def test_what_a_dead_gateway_had_written_is_freed(new_cluster):
     before = used(second)
 
     def put():
-        try:
-            first.s3().put_object(Bucket="space", Key="cut", Body=data("cut", 200 * MIB))
-        except (BotoCoreError, ClientError):
-            pass
+        # The last byte is never sent, so the upload cannot complete before the gateway is killed.
+        body = data("cut", 200 * MIB)
+        connection = http.client.HTTPConnection("127.0.0.1", first.s3_port, timeout=90)
+        with contextlib.closing(connection), contextlib.suppress(ConnectionError):
+            path = presigned(first, "PUT", "/space/cut")
+            connection.request("PUT", path, body, {"Content-Length": str(len(body) + 1)})
+            connection.getresponse()
 
     putting = threading.Thread(target=put)
     putting.start()
