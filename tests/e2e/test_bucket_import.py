@@ -258,6 +258,9 @@ def test_cancelling_shows_the_loss_and_needs_force(migration):
     m.start("--again", *STALLED)
     assert m.listing() == ["read", "unread"]
     m.finish()
+    # The node that coordinates the deletion may learn of the import's end later than the first node.
+    for node in m.node.cluster.nodes:
+        node.cli("bucket", "import", "wait", m.name, "--timeout", "80").check_returncode()
     for key in ("read", "unread"):
         m.new.delete_object(**m.at(key))
     m.new.delete_bucket(Bucket=m.name)
