@@ -8,10 +8,12 @@ boto3. The manual page describes the method.
 import argparse
 import contextlib
 import functools
+import json
 import os
 import re
 import subprocess
 import sys
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -20,6 +22,7 @@ import contenders
 import events
 import kv
 from s3_comparison import SMALL_STAGES, Result, Store, large_objects
+from tenants import Node
 
 PAGE = contenders.ROOT / "docs/benchmarks.md"
 CHART = contenders.ROOT / "docs/images/benchmarks.svg"
@@ -27,6 +30,7 @@ START, END = "<!-- benchmarks/report.py writes from here. -->", "<!-- benchmarks
 # The names in tests/e2e/install.sh, and the directories that it installs into.
 RIVALS = {"minio": "minio-server", "seaweedfs": "seaweedfs", "garage": "garage"}
 LOOPBACK_MTU = 65536
+WIDENING_SECONDS_MAX = 600
 
 # The results by workload and store.
 Results = dict[str, dict[str, Result]]
@@ -35,6 +39,19 @@ Results = dict[str, dict[str, Result]]
 def collect(results: Results, name: str, store: Store) -> None:
     for workload, result in store.results.items():
         results.setdefault(workload, {})[name] = result
+
+
+def wait_until_widened(node: Node) -> None:
+    """Waits for the metadata replicas that the first erasure-coded object adds, because they are no cost of a PUT."""
+    for _ in range(WIDENING_SECONDS_MAX):
+        command = [str(node.binary), "status", "--output=json"]
+        status = json.loads(subprocess.run(command, env=node.environment, capture_output=True, check=False).stdout)
+        # Four nodes cannot hold the five metadata replicas of 2+2, so this advice remains.
+        is_widened = any(it["next"] == "add a storage node" for it in status["health"]["findings"])
+        if is_widened and not node.run("layout", "show")["is_moving"]:
+            return
+        time.sleep(1)
+    raise TimeoutError(f"the metadata of the 2+2 bucket was not widened within {WIDENING_SECONDS_MAX} s")
 
 
 def compare_s3(program: Path, seconds: int, versions: dict[str, str]) -> Results:
@@ -55,6 +72,8 @@ def compare_s3(program: Path, seconds: int, versions: dict[str, str]) -> Results
         print(f"{name}: large_objects", file=sys.stderr)
         with start() as running:
             store = Store(program, running, seconds)
+            if start is coded:
+                wait_until_widened(Node(program, running))
             large_objects(store)
             collect(results, name, store)
     return results

@@ -5,19 +5,14 @@ import dataclasses
 import json
 import os
 import subprocess
-import time
 from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
 
 import contenders
-from events import cpu_seconds
 
 CLIENTS = 16
 CACHED_KEYS = {"4 KiB": 1000, "10 MiB": 24}
-# A store is idle if it uses less than this share of a core for three seconds.
-IDLE_LOAD = 0.1
-SETTLE_SECONDS_MAX = 300
 
 
 @dataclasses.dataclass
@@ -69,14 +64,6 @@ class Store:
         with contextlib.suppress(RequestsFailed):
             return self.run(None, "put --prefix first/ --size 2MiB --keys 16 --once") > 0
         return False
-
-    def wait_until_idle(self) -> None:
-        for _ in range(SETTLE_SECONDS_MAX // 3):
-            before = cpu_seconds(self.running.pids)
-            time.sleep(3)
-            if cpu_seconds(self.running.pids) - before < 3 * IDLE_LOAD:
-                return
-        raise TimeoutError(f"{self.running.endpoints[0]} is still busy after {SETTLE_SECONDS_MAX} s without requests")
 
     def remaining(self, workload: str) -> float:
         return self.seconds - self.results[workload].seconds
@@ -133,8 +120,6 @@ def medium_objects(store: Store) -> None:
 def large_objects(store: Store) -> None:
     """Reads the same keys after each eviction, because new keys for every read would need tens of gigabytes."""
     objects, workload = "--prefix large/ --size 10MiB", "GET 10 MiB, from disk"
-    # The first erasure-coded object makes Quorate add metadata replicas, which is no cost of a PUT.
-    store.wait_until_idle()
     keys = store.run("PUT 10 MiB", f"put {objects}")
     while store.remaining(workload) > 0:
         evict_page_cache()
