@@ -41,7 +41,7 @@ CLUSTER := scripts/local-cluster.sh
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	sites sites-stop sites-clean site-kill site-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
-	benchmark-events benchmark-kv benchmark-large-node benchmark-metadata benchmark-placement benchmark-tenants \
+	benchmark-events benchmark-kv benchmark-large-node benchmark-metadata benchmark-placement benchmark-report benchmark-tenants \
 	e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package image-test
 
@@ -145,6 +145,12 @@ bench: ## Benchmark the local cluster (BENCH_ARGS="put --bucket b --size 1MiB --
 
 benchmarks: release fault-deps ## Compare Quorate with MinIO, SeaweedFS and Garage, if their binaries are on PATH
 	benchmarks/benchmarks.py
+
+benchmark-report: $(if $(PROGRAM),,release) fault-deps ## Measure all figures of docs/benchmarks.md and update that page (PROGRAM=FILE BUILT_FROM=TEXT measures that binary)
+	tests/e2e/install.sh base
+	"$${XDG_CACHE_HOME:-$$HOME/.cache}/quorate/e2e-venv/bin/python" benchmarks/report.py \
+		--program "$(or $(PROGRAM),$(RELEASE)/release/quorate)" \
+		--build "$${BUILT_FROM:-$(or $(PROGRAM),commit $$(git rev-parse --short HEAD) built with make release)}"
 
 benchmark-ageing: release fault-deps ## Compare a new store with one that holds ten million objects after an hour of overwrites
 	benchmarks/ageing-benchmark.py

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Whether requests cost more in a store that is large and old than in a fresh one: docs/benchmarks.md.
+"""Whether requests cost more in a store that is large and old than in a fresh one.
 
 Both are single nodes, since each node of a cluster ages by itself. They are measured in turns, so that the machine's
 changing pace hits both alike. Gets draw other keys in each turn, of all that there are.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The first table of docs/benchmarks.md: the same loads on Quorate and on each of minio, weed and garage that is on the path.
+"""The same loads on Quorate and on each of minio, weed and garage that is on the path.
 
 The servers take turns, each on a fresh cluster of its own. A figure is the median of all turns.
 It needs `unshare` and `ip`, and a system that lets its user make namespaces.

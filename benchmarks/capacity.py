@@ -39,7 +39,7 @@ IN_FLIGHT_KIB_MAX = 512 << 10
 # The number of stripes that are decoded in one step.
 REBUILD_STRIPES = 4
 
-# The compressed size of an object record, and its share of indexes and filters, from docs/benchmarks.md.
+# The compressed size of an object record, and its share of indexes and filters, from `make benchmark-metadata`.
 RECORD_DISK_BYTES = 121
 INDEX_BYTES_PER_ROW = 6.3
 # The uncompressed size of a fragment's rows in the three tables.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the startup, idle reads and space reclamation of one node with twelve disks and millions of extents.
 
-The loader (large_node.rs) fills the stopped node through the store API. The results are in docs/benchmarks.md.
+The loader (large_node.rs) fills the stopped node through the store API.
 """
 
 import argparse

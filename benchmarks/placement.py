@@ -2,7 +2,7 @@
 """Measures how evenly one bucket of 64 KiB objects fills local clusters of equal nodes.
 
 With --baseline, the script instead compares the CPU time per PUT and GET of two binaries. It loads both clusters at
-the same time, so that other work on the machine affects them equally. docs/benchmarks.md has the results.
+the same time, so that other work on the machine affects them equally.
 """
 
 import argparse

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What must not grow with what lies around a request, and how fast bytes move to a new member: docs/benchmarks.md.
+"""What must not grow with what lies around a request, and how fast bytes move to a new member.
 
 Each case has a fresh local cluster. It needs boto3.
 """

@@ -2,8 +2,7 @@
 """Measures the isolation of tenants and the cost of temporary credentials on one local node.
 
 The case `floods` reports one tenant's latency while another tenant floods the node, with and without a rate limit. The
-case `sessions` compares GETs with a root key and with a session token. The script needs boto3, and the results are
-in docs/benchmarks-tenants.md.
+case `sessions` compares GETs with a root key and with a session token. The script needs boto3.
 """
 
 import argparse

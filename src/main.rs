@@ -7,6 +7,15 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
+/// The options of jemalloc, which reads this symbol as a pointer to a C string (see jemalloc(3)).
+///
+/// Each arena keeps its own partly used pages, so a node has one arena per core instead of four.
+/// Thread caches serve most allocations without an arena. `_RJEM_MALLOC_CONF` takes precedence.
+#[expect(unsafe_code, reason = "an idle node on two cores used 1 MiB less with this option")]
+// SAFETY: jemalloc defines the symbol as weak, and the string ends with a zero byte.
+#[unsafe(export_name = "_rjem_malloc_conf")]
+static ALLOCATOR_OPTIONS: &[u8; 16] = b"narenas_ratio:1\0";
+
 /// Limits glibc's allocator, which RocksDB uses, to two arenas (see mallopt(3)).
 ///
 /// By default, glibc creates eight arenas per core, and a block that is evicted from the cache

@@ -1,6 +1,5 @@
 //! A benchmark of one node's metadata store, with the store options that a node uses. It bypasses
-//! HTTP and replication, so it reaches tens of millions of rows in minutes. docs/benchmarks.md has
-//! the results.
+//! HTTP and replication, so it reaches tens of millions of rows in minutes.
 
 mod rows;
 mod usage;

@@ -321,6 +321,11 @@ pub const NAMED: &[Bug] = &[
         "no difference is found",
     ),
     test(
+        ("offer-ignores-base", "A replica accepts an offer although it holds another value."),
+        ("strong", "offers::condition_that_holds_only_on_a_stale_gateway_fails"),
+        "a compare-and-swap overwrites a write that it did not see",
+    ),
+    test(
         ("pending-entry-purged", "An undelivered deletion counts as a tombstone."),
         ("strong", "replicas::entries::deletion_outlasts_an_outage_and_is_then_purged"),
         "a deleted value stays",

@@ -37,11 +37,8 @@ pub mod shrink;
 pub mod sites;
 pub mod tasks;
 pub mod trace;
+pub mod work_counters;
 pub mod world;
 
 #[doc(hidden)]
 pub use crate::aliases::root::*;
-
-/// The allocator that production nodes use. It is faster than the system allocator.
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

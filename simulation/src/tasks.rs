@@ -24,7 +24,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::entropy::Seed;
-use crate::seeks;
+use crate::{seeks, work_counters};
 
 /// The maximum number of times that a new task yields before its first poll.
 const YIELDS_MAX: u64 = 3;
@@ -47,6 +47,16 @@ impl Drop for RunningNodeGuard {
 #[must_use]
 pub fn running_node() -> Option<NodeId> {
     RUNNING.get()
+}
+
+/// Runs `work` in the calling task, but attributes its allocations and probes to `node`.
+pub async fn on_behalf_of<F: Future>(node: NodeId, work: F) -> F::Output {
+    let mut work = Box::pin(work);
+    poll_fn(|context| {
+        let _guard = RunningNodeGuard(RUNNING.replace(Some(node)));
+        work.poll_unpin(context)
+    })
+    .await
 }
 
 /// Returns the name of the task that this thread is polling.
@@ -197,6 +207,7 @@ fn message(panic: &(dyn std::any::Any + Send)) -> String {
 
 impl Tasks for SimTasks {
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) -> TaskHandle {
+        work_counters::count(|counters| counters.spawns += u64::from(self.node.is_some()));
         let started = self.start(name, task);
         let table = Arc::clone(&self.table);
         TaskHandle::new(move || {
@@ -218,6 +229,7 @@ impl Tasks for SimTasks {
     }
 
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
+        work_counters::count(|counters| counters.blocking_jobs += u64::from(self.node.is_some()));
         let (caller, (sender, receiver)) = (running_task(), oneshot::channel());
         self.table.lock().latest_io = Some(receiver);
         let work = move || {

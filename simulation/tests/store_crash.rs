@@ -686,3 +686,32 @@ fn one_row() -> Batch {
     batch.put(Family::Buckets, Bytes::from_static(b"b"), Bytes::new());
     batch
 }
+
+#[tokio::test]
+async fn full_chunks_share_writes_and_never_block_other_requests() {
+    const CHUNK: u64 = 256 << 10;
+    let disk = Arc::new(SimDisk::new(Power::steady()));
+    let meta = Arc::new(MemMeta::new(Power::steady()));
+    // Two chunks may be deferred in a queue of this size.
+    let options =
+        SegmentOptions { queue_bytes_max: ByteCount::mib(17), ..SegmentOptions::new(DISK) };
+    let (log, _) = SegmentLog::open(disk, meta, tasks(), options).await.unwrap();
+    let bytes = Bytes::from(vec![7; 256 << 10]);
+    let full = (Crc32c::of(&bytes), bytes);
+
+    for (index, written) in (0..).zip([0, 0, 3, 3, 3, 6, 6]) {
+        log.append(extent(1), 0, index, full.0, full.1.clone()).await.unwrap();
+        for _ in 0..10 {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(log.figures().bytes / CHUNK, written, "after chunk {index}");
+    }
+    // This request is larger than the queue, in which the last chunk is still waiting.
+    log.put_whole(extent(2), 0, vec![full.clone(); 69], record(2)).await.unwrap();
+    log.append(extent(1), 0, 7, full.0, full.1.clone()).await.unwrap();
+    log.seal(extent(1), 0, 8, record(1)).await.unwrap();
+
+    for index in 0..8 {
+        assert!(log.read(extent(1), 0, index).await.unwrap().as_ref() == Some(&full));
+    }
+}

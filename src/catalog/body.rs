@@ -58,6 +58,11 @@ pub trait BodySource: Send {
     /// Returns the length in bytes, if the client declared one. The body never exceeds this length.
     fn length(&self) -> Option<u64>;
 
+    /// Announces that the caller regroups the body into chunks of this size. The source may then
+    /// return such chunks itself. It is called before the first read, if at all.
+    #[doc(hidden)]
+    fn prefer_chunks_of(&mut self, _bytes: usize) {}
+
     /// Returns the next bytes, or `None` at the end of the body.
     ///
     /// # Errors

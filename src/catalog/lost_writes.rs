@@ -166,7 +166,7 @@ impl LostWrites {
     pub(super) fn record_conflict(
         &self,
         change: &Change<'_>,
-        incoming: ObjectRow,
+        (before, incoming): (Option<&ObjectRow>, &ObjectRow),
         batch: &mut Batch,
     ) -> Result<(), ReplicationError> {
         let conflict_row = ConflictRow { partition: change.partition, row: change.row.clone() };
@@ -177,21 +177,19 @@ impl LostWrites {
             .registry
             .bucket_by_id(incoming.bucket)
             .is_some_and(|bucket| bucket.level.is_sloppy());
-        let Some(Ok(before)) = change.before.filter(|_| sloppy).map(decode_format::<ObjectRow>)
-        else {
+        let Some(before) = before.filter(|_| sloppy) else {
             return Ok(());
         };
         if !before.version.is_concurrent_with(&incoming.version) {
             return Ok(());
         }
-        self.remove_replaced(&conflict_row, [&before, &incoming], batch)?;
+        self.remove_replaced(&conflict_row, [before, incoming], batch)?;
         if before.version.seen.contains(incoming.version.dot) {
             // The write was already merged on another replica, which handled the conflict.
             return Ok(());
         }
         let incoming_wins = incoming.version.order() > before.version.order();
-        let (winner, loser) =
-            if incoming_wins { (&incoming, &before) } else { (&before, &incoming) };
+        let (winner, loser) = if incoming_wins { (incoming, before) } else { (before, incoming) };
         let lost = LostWrite {
             stamp: loser.version.stamp,
             dot: loser.version.dot,

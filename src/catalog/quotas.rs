@@ -24,7 +24,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 
 use quorate_base::env::{Monotonic, log, metrics, probe};
-use quorate_base::types::NodeId;
+use quorate_base::types::{NodeId, boxed_future};
 use quorate_cluster::membership::facts;
 use quorate_registry::settings::{Quota, StorageAmount, Usage};
 use quorate_registry::{BucketRecord, call_peer};
@@ -90,17 +90,19 @@ impl Catalog {
         let quota = bucket.settings.quota;
         if !quota.is_none() {
             let name = format!("bucket {}", bucket.name);
-            let ledger = self
-                .reserve_in_ledger(QuotaScope::Bucket(bucket.id), quota, (name, amount_needed))
-                .await?;
+            let ledger = boxed_future(|| {
+                self.reserve_in_ledger(QuotaScope::Bucket(bucket.id), quota, (name, amount_needed))
+            })
+            .await?;
             reservation.ledgers.push(ledger);
         }
         if let Some((name, quota)) = self.registry.quota_of(&bucket.owner) {
             let (name, scope) =
                 (format!("all buckets of {name}"), QuotaScope::Owner(bucket.owner.clone()));
-            reservation
-                .ledgers
-                .push(self.reserve_in_ledger(scope, quota, (name, amount_needed)).await?);
+            reservation.ledgers.push(
+                boxed_future(|| self.reserve_in_ledger(scope, quota, (name, amount_needed)))
+                    .await?,
+            );
         }
         Ok(reservation)
     }

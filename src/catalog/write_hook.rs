@@ -11,7 +11,7 @@ use quorate_cluster::tables::{
 use quorate_registry::RegistryCache;
 use quorate_store::{Batch, Rows};
 
-use super::gc::queue_garbage;
+use super::gc::{queue_garbage, queue_object_garbage};
 use super::jobs::JobIndex;
 use super::key_generation::KeyFences;
 use super::lost_writes::LostWrites;
@@ -58,6 +58,28 @@ impl CatalogWriteHook {
         Arc::new(ExtentHook { catalog: Arc::clone(self), inner })
     }
 
+    /// Adds the writes for a change of an object, and decodes each distinct record only once.
+    fn accompany_object(
+        &self,
+        change: &Change<'_>,
+        batch: &mut Batch,
+    ) -> Result<(), ReplicationError> {
+        let before = change.before.and_then(|record| decode_format::<ObjectRow>(record).ok());
+        let (before, after) = (before.as_ref(), &decode_format::<ObjectRow>(change.after)?);
+        let incoming = match change.incoming == change.after {
+            true => after,
+            false => &decode_format::<ObjectRow>(change.incoming)?,
+        };
+        queue_object_garbage(change, (before, incoming, after), self.context.date(), batch)?;
+        if let Some(object) = &incoming.object {
+            self.backlog.record_body(&change.row.routing, &object.body);
+            queue_sloppy_body(&self.context, &self.registry, change, &object.body, batch);
+        }
+        self.lost_writes.record_conflict(change, (before, incoming), batch)?;
+        self.jobs.index_object(&self.context, change, (before, after), batch);
+        Ok(())
+    }
+
     fn index_for_jobs(&self, change: &Change<'_>, batch: &mut Batch) {
         self.jobs.index_change(
             &self.context,
@@ -91,15 +113,12 @@ impl WriteHook for CatalogWriteHook {
             self.index_for_jobs(change, batch);
             return Ok(DataPresence::All);
         }
-        queue_garbage(change, self.context.date(), batch)?;
         if change.row.table == TableId::Objects {
-            let incoming = decode_format::<ObjectRow>(change.incoming)?;
-            if let Some(object) = &incoming.object {
-                self.backlog.record_body(&change.row.routing, &object.body);
-                queue_sloppy_body(&self.context, &self.registry, change, &object.body, batch);
-            }
-            self.lost_writes.record_conflict(change, incoming, batch)?;
-        } else if change.row.table == TableId::Uploads
+            self.accompany_object(change, batch)?;
+            return Ok(DataPresence::All);
+        }
+        queue_garbage(change, self.context.date(), batch)?;
+        if change.row.table == TableId::Uploads
             && let UploadKind::Part { body, .. } = decode_format::<UploadRow>(change.after)?.kind
         {
             self.backlog.record_body(&change.row.routing, &body);

@@ -61,10 +61,10 @@ impl ServerArgs {
     }
 }
 
-/// Number of task polls after which a busy thread checks for ready sockets. Some tasks, such as
-/// listings, take a millisecond per poll, so Tokio's default of 61 could delay a small request at
-/// every hop.
-const EVENT_INTERVAL: u32 = 4;
+/// Number of task polls after which a busy thread checks for ready sockets and sends its batches of
+/// peer requests. A longer interval makes the batches larger. However, some tasks, such as listings,
+/// take a millisecond per poll, and could then delay a small request at every hop.
+const EVENT_INTERVAL: u32 = 31;
 
 /// Runs the node on all cores until it receives a stop signal.
 pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {

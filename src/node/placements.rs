@@ -13,6 +13,7 @@ use quorate_sync::sites::{ClientApi, Placements, SiteRequest};
 use super::listeners::http_limits;
 use super::reloader::Reloader;
 use super::start::Node;
+use quorate_base::types::boxed_future;
 
 impl Node {
     /// Returns the data plane of sites. The first call lets it answer the queries of other sites.
@@ -75,7 +76,7 @@ impl SiteFrontends {
     /// Handles a key-value request.
     pub(super) async fn handle_kv(&self, request: Request<Body>) -> Response<Body> {
         match self.placements.is_active() {
-            true => Box::pin(self.kv.route_between_sites(&self.placements, request)).await,
+            true => boxed_future(|| self.kv.route_between_sites(&self.placements, request)).await,
             false => self.kv.handle(request).await,
         }
     }

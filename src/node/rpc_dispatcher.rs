@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::TryFutureExt;
+use futures_util::future::BoxFuture;
 
 use quorate_admin::object_health::{OBJECT_HEALTH_SERVICE, ObjectMonitor};
 use quorate_blob::{BLOB_SERVICE, Blobs};
@@ -38,9 +40,8 @@ pub(super) struct RpcDispatcher {
     pub(super) large_calls: LargeCallServer,
 }
 
-#[async_trait]
-impl Handler for RpcDispatcher {
-    async fn call(
+impl RpcDispatcher {
+    async fn call_other_service(
         &self,
         context: RequestContext,
         service: ServiceId,
@@ -48,7 +49,6 @@ impl Handler for RpcDispatcher {
     ) -> Result<Message, HandlerError> {
         match service {
             MEMBERSHIP_SERVICE => self.membership.serve(request).await.map(inline_response),
-            REPLICA_SERVICE => self.coordinator.serve_replica(request).await.map(inline_response),
             COORDINATE_SERVICE => self.coordinator.serve_coordinate(context.peer, request).await,
             TURN_SERVICE => self.coordinator.serve_turn(request).await,
             BLOB_SERVICE => self.blobs.server().serve_call(request).await,
@@ -59,6 +59,29 @@ impl Handler for RpcDispatcher {
             QUERY_SERVICE => self.peer_queries.serve(request).await.map(inline_response),
             WATCH_SERVICE => self.watch_hub.serve(context.peer, &request),
             ServiceId(number) => Err(HandlerError::Refused(format!("unknown service {number}"))),
+        }
+    }
+}
+
+#[async_trait]
+impl Handler for RpcDispatcher {
+    fn call<'a, 'f>(
+        &'a self,
+        context: RequestContext,
+        service: ServiceId,
+        request: Message,
+    ) -> BoxFuture<'f, Result<Message, HandlerError>>
+    where
+        'a: 'f,
+        Self: 'f,
+    {
+        // A future for all services is as large as that of the largest one, so the most frequent
+        // service has its own.
+        match service {
+            REPLICA_SERVICE => {
+                Box::pin(self.coordinator.serve_replica(request).map_ok(inline_response))
+            }
+            _ => Box::pin(self.call_other_service(context, service, request)),
         }
     }
 

@@ -23,9 +23,9 @@ use super::config::{Config, Extensions};
 use super::placements::SiteFrontends;
 use super::sizes::max_concurrent_bodies;
 use super::start::Node;
+use quorate_base::types::boxed_future;
 
-/// The frontends that share the S3 port. Clones are cheap and share their state.
-#[derive(Clone)]
+/// The frontends that share the S3 port.
 pub(super) struct S3Port {
     /// The S3 API.
     pub(super) s3: S3Frontend,
@@ -107,21 +107,21 @@ impl S3Port {
     }
 
     /// Handles one request with the frontend that recognizes it.
-    pub(super) async fn handle(self, request: Request<Body>) -> Response<Body> {
+    pub(super) async fn handle(self: Arc<Self>, request: Request<Body>) -> Response<Body> {
         if Sites::is_call(&request) {
-            return Box::pin(self.sites.serve(request.map(boxed_body))).await.map(Body::new);
+            return boxed_future(|| self.sites.serve(request.map(boxed_body))).await.map(Body::new);
         }
         if self.frontends.placements.recognizes(&request) {
-            return Box::pin(self.frontends.handle_site(request)).await;
+            return boxed_future(|| self.frontends.handle_site(request)).await;
         }
         if self.iam.recognizes(&request) {
-            return self.iam.handle(request).await;
+            return boxed_future(|| self.iam.handle(request)).await;
         }
         if let Some(response) = reject_s3_control(&request) {
             return response;
         }
         if self.minio_admin.recognizes(&request) {
-            return Box::pin(self.minio_admin.handle(request)).await;
+            return boxed_future(|| self.minio_admin.handle(request)).await;
         }
         self.s3.handle(request).await
     }

@@ -541,7 +541,8 @@ async fn open_client_ports(
     super::websites::listen(listeners, config, (&**node, port.s3.clone()), certificate).await?;
     let frontends = Arc::clone(&port.frontends);
     frontends.follow_limits(&backend.reloader);
-    let s3 = proxies.unveil(move |request| port.clone().handle(request));
+    let port = Arc::new(port);
+    let s3 = proxies.unveil(move |request| Arc::clone(&port).handle(request));
     listeners.open("s3", config.s3.listen, None, s3.clone()).await?;
     if let (Some(address), Some(tls)) = (config.s3.tls_listen, certificate) {
         listeners.open("s3.tls", address, Some(tls.clone()), s3.clone()).await?;

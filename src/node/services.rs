@@ -53,7 +53,7 @@ pub(super) fn start_background_work(config: &Config, node: &Arc<Node>) -> anyhow
 #[derive(Clone)]
 pub struct Services {
     node: Arc<Node>,
-    port: S3Port,
+    port: Arc<S3Port>,
 }
 
 impl Services {
@@ -71,7 +71,10 @@ impl Services {
         let federation = super::federation::start(config, &Extensions::default(), node)?;
         let health = Arc::new(RegistryHealth(Arc::clone(node)));
         let settings = (config, &Extensions::default(), &Limits::default());
-        Ok(Self { node: Arc::clone(node), port: S3Port::new(node, settings, health, federation) })
+        Ok(Self {
+            node: Arc::clone(node),
+            port: Arc::new(S3Port::new(node, settings, health, federation)),
+        })
     }
 
     /// Handles a request to the S3 port.

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -71,6 +72,10 @@ struct Tables {
 /// deleted, and writes that started before their bucket changed.
 pub struct RegistryCache {
     tables: RwLock<Tables>,
+    /// Whether any bucket has access logging. This flag and the next one spare requests the lock.
+    has_access_logging: AtomicBool,
+    /// Whether any account has had a quota or a rate limit since this node started.
+    has_account_limits: AtomicBool,
     secrets: SecretBox,
     identities: IdentityIndex,
     sites: SiteIndex,
@@ -96,7 +101,16 @@ impl RegistryCache {
     #[doc(hidden)]
     pub fn new(secrets: SecretBox) -> Arc<Self> {
         let (tables, identities, documents, sites) = <_>::default();
-        Arc::new(Self { tables, secrets, identities, documents, sites })
+        let (has_access_logging, has_account_limits) = <_>::default();
+        Arc::new(Self {
+            tables,
+            has_access_logging,
+            has_account_limits,
+            secrets,
+            identities,
+            documents,
+            sites,
+        })
     }
 
     pub(super) fn secrets(&self) -> &SecretBox {
@@ -134,6 +148,7 @@ impl RegistryCache {
         for record in records {
             self.apply_one(&mut tables, table, record, &mut accounts);
         }
+        self.has_access_logging.store(!tables.logged.is_empty(), Ordering::Release);
         self.sites.note_change();
         if table == TableId::Credentials {
             let mut live = tables.credentials.values().filter(|(row, _)| is_live(row)).peekable();
@@ -212,6 +227,9 @@ impl RegistryCache {
             let number = AccountNumber::of(&row.owner.0);
             tables.numbers.entry(number).or_insert_with(|| row.owner.clone());
         }
+        if !row.quota.is_none() || !row.rate_limits.is_none() {
+            self.has_account_limits.store(true, Ordering::Release);
+        }
         let is_deleted_root = row.deleted && row.owner.0 == ROOT_OWNER_ID;
         tables.credentials.insert(id, (row, credential));
         if is_deleted_root {
@@ -235,7 +253,7 @@ impl RegistryCache {
 
     /// Returns whether any bucket has server access logging enabled.
     pub(super) fn has_access_logging(&self) -> bool {
-        !self.tables.read().logged.is_empty()
+        self.has_access_logging.load(Ordering::Acquire)
     }
 
     /// Returns whether any bucket has subscriptions.
@@ -375,6 +393,9 @@ impl RegistryCache {
     /// Returns the name of `owner`'s credential and the combined quota for the owner's buckets, or
     /// `None` if there is no quota.
     pub(super) fn quota_of(&self, owner: &OwnerId) -> Option<(String, Quota)> {
+        if !self.has_account_limits.load(Ordering::Acquire) {
+            return None;
+        }
         let tables = self.tables.read();
         let (row, _) = tables.credentials.get(tables.owners.get(owner)?)?;
         let applies = !row.deleted && row.owner == *owner && !row.quota.is_none();
@@ -383,6 +404,9 @@ impl RegistryCache {
 
     /// Returns the rate limits on the credential that represents `owner`.
     pub(super) fn rate_limits_of(&self, owner: &OwnerId) -> RateLimits {
+        if !self.has_account_limits.load(Ordering::Acquire) {
+            return RateLimits::default();
+        }
         let tables = self.tables.read();
         let entry = tables.owners.get(owner).and_then(|id| tables.credentials.get(id));
         let current = entry.filter(|(row, _)| !row.deleted && row.owner == *owner);

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -24,8 +25,6 @@ const PERSIST_INTERVAL_MS: u64 = 60_000;
 struct State {
     /// Time of the last comparison with each member.
     last_comparisons: BTreeMap<NodeId, UnixMillis>,
-    /// Freshness time in Unix milliseconds, or zero if this node has never synced with a majority.
-    fresh_as_of: u64,
     stored: u64,
 }
 
@@ -34,6 +33,9 @@ pub(super) struct Freshness {
     meta: Arc<dyn MetaStore>,
     max_staleness: Duration,
     state: Mutex<State>,
+    /// Freshness time in Unix milliseconds, or zero if this node has never synced with a majority.
+    /// Every request reads it, so it is outside of `state`, which stays locked during an fsync.
+    fresh_as_of: AtomicU64,
 }
 
 impl Freshness {
@@ -49,8 +51,8 @@ impl Freshness {
         let stored = stored
             .and_then(|bytes| Some(u64::from_le_bytes(bytes[..].try_into().ok()?)))
             .unwrap_or_default();
-        let state = State { fresh_as_of: stored, stored, ..State::default() };
-        Ok(Arc::new(Self { meta, max_staleness, state: Mutex::new(state) }))
+        let state = Mutex::new(State { stored, ..State::default() });
+        Ok(Arc::new(Self { meta, max_staleness, state, fresh_as_of: stored.into() }))
     }
 
     /// Records that the local replica held everything that `peer` held at `now`.
@@ -76,7 +78,13 @@ impl Freshness {
         let mut times: Vec<u64> = times.map(|time| time.0).collect();
         times.sort_unstable_by(|a, b| b.cmp(a));
         let Some(&time) = times.get(voters.len() / 2) else { return Ok(()) };
-        state.fresh_as_of = time;
+        let result = self.persist(&mut state, time);
+        self.fresh_as_of.store(time, Ordering::Release);
+        result
+    }
+
+    /// Stores `time`, unless it is close to the stored time.
+    fn persist(&self, state: &mut State, time: u64) -> Result<(), StoreError> {
         if time.abs_diff(state.stored) < PERSIST_INTERVAL_MS {
             return Ok(());
         }
@@ -89,12 +97,12 @@ impl Freshness {
 
     /// Returns whether the local replica has ever caught up.
     pub(super) fn has_synced(&self) -> bool {
-        self.state.lock().fresh_as_of > 0
+        self.fresh_as_of.load(Ordering::Acquire) > 0
     }
 
     /// Returns whether the freshness time is later than `time`.
     pub(super) fn is_fresh_as_of(&self, time: HybridTime) -> bool {
-        self.state.lock().fresh_as_of > time.millis()
+        self.fresh_as_of.load(Ordering::Acquire) > time.millis()
     }
 
     /// Checks whether the local replica is fresh enough at `now` to authorize requests in a cluster
@@ -106,7 +114,7 @@ impl Freshness {
         if members < 2 {
             return Ok(());
         }
-        let fresh_as_of = self.state.lock().fresh_as_of;
+        let fresh_as_of = self.fresh_as_of.load(Ordering::Acquire);
         if fresh_as_of == 0 {
             return Err(
                 "this node has not yet fetched buckets and credentials from a majority of the \

@@ -99,6 +99,8 @@ struct State {
     touched: BTreeMap<Family, u64>,
     scan_cache: ScanSummaries,
     watchers: Vec<(u64, Reply)>,
+    /// The callers whose batches are durable, until they are woken.
+    committed: Vec<(Reply, OwnedSemaphorePermit)>,
     enqueued: u64,
     durable: u64,
     failures: u64,
@@ -283,7 +285,9 @@ impl Committer {
         state.touched.extend(observed.map(|observed| (observed.family, number)));
         state.queue.push_back(QueuedBatch { number, batch, reply, _permit: permit });
         COMMIT_QUEUE.inc();
-        if !std::mem::replace(&mut state.running, true) {
+        let was_running = std::mem::replace(&mut state.running, true);
+        drop(state);
+        if !was_running {
             self.wake.notify_one();
         }
         Ok(CommitWait::Commit(receiver))
@@ -305,11 +309,13 @@ impl Committer {
 
     fn next_group(&self) -> Option<Group> {
         let mut state = self.state.lock();
-        let mut group = Group::default();
+        let count = state.queue.len().min(self.limits.group_count_max);
+        let (batches, waiting) = (Vec::with_capacity(count), Vec::with_capacity(count));
+        let mut group = Group { batches, waiting, ..Group::default() };
         let mut bytes = 0;
         while let Some(next) = state.queue.front() {
             bytes += next.batch.weight();
-            let full = group.batches.len() >= self.limits.group_count_max;
+            let full = group.batches.len() >= self.limits.group_count_max.max(1);
             if full || (bytes > self.limits.group_bytes_max && !group.batches.is_empty()) {
                 break;
             }
@@ -318,28 +324,27 @@ impl Committer {
             group.batches.push(next.batch);
             group.waiting.push((next.reply, next._permit));
         }
-        if group.batches.is_empty() {
-            state.running = false;
-            return None;
-        }
-        Some(group)
+        group.is_full = !state.queue.is_empty();
+        (!group.batches.is_empty()).then_some(group)
     }
 
     fn finish(&self, group: Group) {
-        let ready = {
-            let mut state = self.state.lock();
-            state.durable = group.through;
-            for batch in &group.batches {
-                state.remove_from_overlay(group.through, batch);
-            }
-            let (ready, later) = std::mem::take(&mut state.watchers)
-                .into_iter()
-                .partition(|(number, _)| *number <= group.through);
-            state.watchers = later;
-            ready
-        };
         record_group_metrics(&group);
-        send_results(group.waiting, ready, &Ok(()));
+        let mut state = self.state.lock();
+        state.durable = group.through;
+        for batch in &group.batches {
+            state.remove_from_overlay(group.through, batch);
+        }
+        state.committed = group.waiting;
+    }
+
+    /// Completes the updates that wait for batches which are now durable.
+    fn wake_callers(&self) {
+        let mut state = self.state.lock();
+        let (durable, committed) = (state.durable, std::mem::take(&mut state.committed));
+        let watchers = state.watchers.extract_if(.., |(number, _)| *number <= durable).collect();
+        drop(state);
+        send_results(committed, watchers, &Ok(()));
     }
 
     /// Returns the number of groups that have failed.
@@ -395,8 +400,11 @@ impl QueuedWriter for Committer {
         Arc::clone(&self.wake)
     }
 
+    /// Commits groups until one is not full. The next run starts from an async thread, so groups
+    /// grow while those threads are busy, and neither a lone write nor a backlog waits.
     fn run(&self) {
         while let Some(group) = self.next_group() {
+            let is_full = group.is_full;
             let timer = COMMIT_LATENCY.start_timer();
             let durability = match is_planted(Mutation::SkipRowSync) {
                 true => Durability::Derived,
@@ -411,6 +419,19 @@ impl QueuedWriter for Committer {
                     self.fail(group, error.into_stopped());
                 }
             }
+            if !is_full {
+                return;
+            }
+            self.wake_callers();
+        }
+    }
+
+    fn after_run(&self) {
+        self.wake_callers();
+        let mut state = self.state.lock();
+        state.running = !state.queue.is_empty();
+        if state.running {
+            self.wake.notify_one();
         }
     }
 
@@ -422,6 +443,8 @@ impl QueuedWriter for Committer {
 #[derive(Default)]
 struct Group {
     through: u64,
+    /// Whether a limit kept queued batches out of the group.
+    is_full: bool,
     batches: Vec<Batch>,
     waiting: Vec<(Reply, OwnedSemaphorePermit)>,
 }

@@ -10,6 +10,7 @@ use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 
+use parking_lot::Mutex;
 use rustix::fs::{FsWord, OFlags, fstatfs};
 
 /// Alignment in bytes of the offset, length and buffer address of a direct write. It is a multiple
@@ -20,8 +21,44 @@ const ALIGNMENT: usize = if cfg!(target_arch = "x86_64") { 4 << 10 } else { 64 <
 /// trip for each write, or have had bugs when direct writes are mixed with buffered reads.
 const SUPPORTED_FILE_SYSTEMS: [FsWord; 2] = [0xef53, 0x5846_5342];
 
-/// Maximum bytes per write call. It is large enough to keep a disk busy while this thread waits.
+/// Maximum bytes per write call. It is large enough to keep a disk busy while this thread waits,
+/// and equals the size of a huge page.
 const WRITE_BYTES_MAX: usize = 2 << 20;
+
+static STAGES: StagePool = StagePool(Mutex::new(Vec::new()));
+
+/// The idle staging buffers. They are never freed, so their number is the largest number of
+/// concurrent direct writes, which is about one per disk.
+struct StagePool(Mutex<Vec<&'static mut [u8]>>);
+
+impl StagePool {
+    /// Calls `write` with an aligned buffer of [`WRITE_BYTES_MAX`] bytes, which still holds the
+    /// data of earlier writes.
+    fn lend<T>(&self, write: impl FnOnce(&mut [u8]) -> T) -> T {
+        let idle = self.0.lock().pop();
+        let stage = idle.unwrap_or_else(allocate_stage);
+        let written = write(stage);
+        self.0.lock().push(stage);
+        written
+    }
+}
+
+/// Allocates a staging buffer, on a huge page if the kernel grants one. The kernel then pins one
+/// page instead of 512, and sends the disk one contiguous request.
+#[expect(unsafe_code, reason = "a huge page halves the kernel's CPU time for a direct write")]
+fn allocate_stage() -> &'static mut [u8] {
+    let memory = vec![0_u8; 2 * WRITE_BYTES_MAX].leak();
+    let start = memory.as_ptr().addr().wrapping_neg() % WRITE_BYTES_MAX;
+    let stage = &mut memory[start..start + WRITE_BYTES_MAX];
+    // The second advice discards any small pages that the allocator has already touched. The buffer
+    // also works if the kernel rejects either advice.
+    for advice in [libc::MADV_HUGEPAGE, libc::MADV_DONTNEED] {
+        // SAFETY: the range consists of whole pages that only `stage` refers to. Discarded pages
+        // read as zeros, which they already contain.
+        unsafe { libc::madvise(stage.as_mut_ptr().cast(), stage.len(), advice) };
+    }
+    stage
+}
 
 /// A file that is open for both buffered and direct I/O.
 pub(super) struct DirectFile<'a> {
@@ -41,28 +78,34 @@ impl<'a> DirectFile<'a> {
     }
 
     /// Writes all of `buffers` consecutively, starting at `position`.
-    pub(super) fn write_at(&self, mut position: u64, buffers: &[&[u8]]) -> io::Result<()> {
+    pub(super) fn write_at(&self, position: u64, buffers: &[&[u8]]) -> io::Result<()> {
+        STAGES.lend(|stage| self.write_through(stage, position, buffers))
+    }
+
+    fn write_through(
+        &self,
+        stage: &mut [u8],
+        mut position: u64,
+        buffers: &[&[u8]],
+    ) -> io::Result<()> {
         // The staging buffer gives every byte the same offset within a page that it will have in
         // the file.
-        let mut stage: Vec<u8> = Vec::with_capacity(ALIGNMENT + WRITE_BYTES_MAX);
-        let first_page = stage.as_ptr().addr().wrapping_neg() % ALIGNMENT;
-        let mut start = first_page + offset_in_page(position);
-        stage.resize(start, 0);
+        let mut start = offset_in_page(position);
+        let mut end = start;
         for mut buffer in buffers.iter().copied() {
             while !buffer.is_empty() {
-                let remaining = first_page + WRITE_BYTES_MAX - stage.len();
-                let (now, later) = buffer.split_at(remaining.min(buffer.len()));
-                stage.extend_from_slice(now);
+                let (now, later) = buffer.split_at((stage.len() - end).min(buffer.len()));
+                stage[end..end + now.len()].copy_from_slice(now);
+                end += now.len();
                 buffer = later;
-                if now.len() == remaining {
+                if end == stage.len() {
                     self.write_staged(position, &stage[start..])?;
-                    position += (stage.len() - start) as u64;
-                    start = first_page;
-                    stage.truncate(start);
+                    position += (end - start) as u64;
+                    (start, end) = (0, 0);
                 }
             }
         }
-        self.write_staged(position, &stage[start..])
+        self.write_staged(position, &stage[start..end])
     }
 
     fn write_staged(&self, position: u64, bytes: &[u8]) -> io::Result<()> {
@@ -94,7 +137,7 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::{Just, ProptestConfig, prop_assert, prop_oneof, proptest};
 
-    use super::{ALIGNMENT, DirectFile, WRITE_BYTES_MAX};
+    use super::{ALIGNMENT, DirectFile, Mutex, StagePool, WRITE_BYTES_MAX};
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(24))]
@@ -121,5 +164,18 @@ mod tests {
                 prop_assert!(read == all);
             }
         }
+    }
+
+    #[test]
+    fn staging_buffers_are_aligned_and_reused_but_never_shared() {
+        let pool = StagePool(Mutex::default());
+        let address = |stage: &mut [u8]| stage.as_ptr().addr();
+
+        let (outer, inner) = pool.lend(|stage| (address(stage), pool.lend(address)));
+
+        assert_ne!(outer, inner);
+        assert_eq!([outer % WRITE_BYTES_MAX, inner % WRITE_BYTES_MAX], [0, 0]);
+        assert_eq!([pool.lend(address), pool.lend(address)], [outer; 2]);
+        assert_eq!(pool.0.lock().len(), 2);
     }
 }

@@ -12,8 +12,13 @@ pub(super) trait QueuedWriter: Send + Sync + 'static {
     /// Returns the signal that is notified when the queue becomes non-empty.
     fn wake(&self) -> Arc<Notify>;
 
-    /// Processes requests until the queue is empty. May block on disk I/O.
+    /// Processes queued requests, and may block on disk I/O. A writer that leaves requests in its
+    /// queue must notify its signal again.
     fn run(&self);
+
+    /// Completes a run on the async task. Waking callers from here crosses threads once per run,
+    /// whereas the blocking thread would wake an async thread for each caller.
+    fn after_run(&self) {}
 
     /// Rejects all queued and future requests. Called when the node is stopping or a run has
     /// panicked.
@@ -37,13 +42,12 @@ pub(super) fn start<B: QueuedWriter>(
             loop {
                 wake.notified().await;
                 let Some(active_writer) = writer.upgrade() else { return };
-                if blocking(&runner, move || active_writer.run()).await.is_some() {
-                    continue;
+                let finished = blocking(&runner, move || active_writer.run()).await;
+                let Some(writer) = writer.upgrade() else { return };
+                match finished {
+                    Some(()) => writer.after_run(),
+                    None => return writer.reject_all(),
                 }
-                if let Some(writer) = writer.upgrade() {
-                    writer.reject_all();
-                }
-                return;
             }
         }),
     )

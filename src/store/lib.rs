@@ -28,6 +28,7 @@ mod page_cache;
 mod rocks;
 mod rocks_options;
 mod rocks_stats;
+mod row_changes;
 mod wal_markers;
 
 mod committer;
@@ -61,6 +62,8 @@ pub use segment::{
 
 #[cfg(test)]
 mod rocks_options_tests;
+#[cfg(test)]
+mod rows_tests;
 mod test_support;
 #[doc(hidden)]
 pub use test_support::ReadOnlyMeta;

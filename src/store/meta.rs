@@ -8,6 +8,9 @@ use bytes::Bytes;
 
 use super::error::StoreError;
 
+/// The initial capacity of a batch, which suffices for a PUT or a DELETE of a small object.
+const TYPICAL_OPERATIONS: usize = 8;
+
 /// A table of rows on one node (a RocksDB column family).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Family {
@@ -188,14 +191,21 @@ impl Batch {
         Self { operations: Vec::new(), guards: Vec::new() }
     }
 
+    fn push(&mut self, operation: Operation) {
+        if self.operations.is_empty() {
+            self.operations.reserve(TYPICAL_OPERATIONS);
+        }
+        self.operations.push(operation);
+    }
+
     /// Sets a row.
     pub fn put(&mut self, family: Family, key: impl Into<Bytes>, value: impl Into<Bytes>) {
-        self.operations.push(Operation::Put { family, key: key.into(), value: value.into() });
+        self.push(Operation::Put { family, key: key.into(), value: value.into() });
     }
 
     /// Removes a row.
     pub fn delete(&mut self, family: Family, key: impl Into<Bytes>) {
-        self.operations.push(Operation::Delete { family, key: key.into() });
+        self.push(Operation::Delete { family, key: key.into() });
     }
 
     /// Keeps `guard` alive until this batch and all its clones have been written or dropped.
@@ -206,7 +216,7 @@ impl Batch {
     /// Adds to a row of [`Family::Leaves`].
     pub fn add(&mut self, family: Family, key: impl Into<Bytes>, amount: u128) {
         if amount != 0 {
-            self.operations.push(Operation::Add { family, key: key.into(), amount });
+            self.push(Operation::Add { family, key: key.into(), amount });
         }
     }
 

@@ -25,16 +25,19 @@ use rocksdb::{
 
 use super::error::StoreError;
 use super::meta::{
-    Batch, Cached, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore, Operation,
-    Visit, encode_sum,
+    Batch, Cached, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore, Visit,
+    encode_sum,
 };
 use super::metrics::{CACHED_ROW_READS, CORRUPT_ROWS, UNCACHED_ROW_READS};
 use super::os_disk::retry_while_locked;
 use super::rocks_options::{InlineStorage, MetaOptions, database_options, family_options};
 use super::rocks_stats::{BLOB_BYTES, EngineStats, sum_property};
+use super::row_changes::{RowChange, net_changes};
 use super::wal_markers::WalMarkers;
 use quorate_base::env::log;
 
+/// Bytes reserved in a write batch for the framing of each row, and for the header and the marker.
+const FRAMING_BYTES: usize = 34;
 /// The prefix of RocksDB's error messages for a bad checksum or format.
 const CORRUPTION_PREFIX: &str = "Corruption: ";
 /// The remedy that is appended to corruption errors.
@@ -50,6 +53,8 @@ pub struct RocksMeta {
     /// Disk space in bytes for a flush of all memtables plus a WAL of the same size.
     working_room: u64,
     markers: WalMarkers,
+    /// The options of a read that must not access the disk.
+    memory_only: ReadOptions,
     /// The highest sequence number known to be on stable storage. It starts at 0, because rows from
     /// earlier runs are already in SST files and do not depend on the WAL.
     synced: AtomicU64,
@@ -91,6 +96,8 @@ impl RocksMeta {
         let opener = DatabaseOpener { path, cache: &cache, buffers: &buffers, options, inline };
         let database = retry_while_locked(|| opener.database())?;
         let markers = markers_of(&database).map_err(|error| open_error(path, &error))?;
+        let mut memory_only = ReadOptions::default();
+        memory_only.set_read_tier(ReadTier::BlockCache);
         Ok(Self {
             database,
             path: path.to_owned(),
@@ -98,6 +105,7 @@ impl RocksMeta {
             buffers,
             working_room: options.write_buffers.0.saturating_mul(2),
             markers,
+            memory_only,
             synced: AtomicU64::new(0),
             stopped: Mutex::new(None),
         })
@@ -189,9 +197,7 @@ impl MetaStore for RocksMeta {
     }
 
     fn get_cached(&self, family: Family, key: &[u8]) -> Result<Cached, StoreError> {
-        let mut options = ReadOptions::default();
-        options.set_read_tier(ReadTier::BlockCache);
-        match self.database.get_cf_opt(self.family(family)?, key, &options) {
+        match self.database.get_cf_opt(self.family(family)?, key, &self.memory_only) {
             Ok(value) => {
                 CACHED_ROW_READS.inc();
                 Ok(Cached::Known(value.map(Bytes::from)))
@@ -258,19 +264,18 @@ impl MetaStore for RocksMeta {
 
     fn write(&self, batches: &[Batch], durability: Durability) -> Result<(), StoreError> {
         self.check_running()?;
-        let mut all = WriteBatch::default();
+        let changes = net_changes(batches);
+        let bytes: usize = batches.iter().map(Batch::weight).sum();
+        let mut all = WriteBatch::with_capacity_bytes(bytes + (changes.len() + 1) * FRAMING_BYTES);
         if durability == Durability::Synced {
             all.put_log_data(self.markers.encode(self.synced.load(Ordering::Acquire)));
         }
-        for operation in batches.iter().flat_map(Batch::operations) {
-            match operation {
-                Operation::Put { family, key, value } => {
-                    all.put_cf(self.family(*family)?, key, value);
-                }
-                Operation::Delete { family, key } => all.delete_cf(self.family(*family)?, key),
-                Operation::Add { family, key, amount } => {
-                    all.merge_cf(self.family(*family)?, key, encode_sum(*amount));
-                }
+        for ((family, key), change) in changes {
+            let family = self.family(family)?;
+            match change {
+                RowChange::Put(value) => all.put_cf(family, key, value),
+                RowChange::Delete => all.delete_cf(family, key),
+                RowChange::Add(amount) => all.merge_cf(family, key, encode_sum(amount)),
             }
         }
         // Each row gets a sequence number in WAL order. Concurrent writes can only move this batch

@@ -19,6 +19,19 @@ use quorate_base::types::ByteCount;
 const BACKGROUND_JOBS: i32 = 2;
 /// Bloom filter bits per key. With 10 bits, about 1% of lookups for absent keys read a block.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
+/// The column families in which requests look up keys that the memtable often lacks. RocksDB zeroes
+/// a memtable's Bloom filter when it creates the memtable, so other families have none.
+const FILTERED_FAMILIES: [Family; 6] = [
+    Family::Objects,
+    Family::Inline,
+    Family::Votes,
+    Family::Kv,
+    Family::Registers,
+    Family::ExtentRows,
+];
+/// Bytes of write buffers for each byte of a memtable's Bloom filter. A small write takes about 500
+/// bytes in all memtables together, so a filter has about 8 bits per key.
+const BUFFER_BYTES_PER_FILTER_BYTE: u16 = 512;
 /// Size in bytes of one partition of an index or filter.
 const METADATA_BLOCK: usize = 4 << 10;
 /// Window size in rows. A file is compacted if half of the rows in any such window are deletions.
@@ -122,6 +135,9 @@ pub(super) fn family_options(
         DELETION_WINDOW_ROWS / 2,
         0.0,
     );
+    if FILTERED_FAMILIES.contains(&kind) {
+        configure_memtable_filter(&mut family, options);
+    }
     if kind == Family::Leaves {
         family.set_merge_operator_associative("sum of 128 bits", merge_sums);
     }
@@ -129,6 +145,15 @@ pub(super) fn family_options(
         configure_blob_files(&mut family, cache, inline);
     }
     family
+}
+
+fn configure_memtable_filter(family: &mut Options, options: MetaOptions) {
+    family.set_memtable_whole_key_filtering(true);
+    family.set_memtable_prefix_bloom_ratio(1.0 / f64::from(BUFFER_BYTES_PER_FILTER_BYTE));
+    // A filter of less than a quarter of an arena block would charge a whole block to the write
+    // buffers, even in an unused column family.
+    let filter_bytes = options.write_buffers.as_usize() / usize::from(BUFFER_BYTES_PER_FILTER_BYTE);
+    family.set_arena_block_size((3 * filter_bytes).min(1 << 20));
 }
 
 fn configure_blob_files(family: &mut Options, cache: &Cache, inline: InlineStorage) {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 use rocksdb::{BottommostLevelCompaction, ColumnFamily, CompactOptions};
 
 use super::descriptors::table_files_max;
@@ -217,4 +218,26 @@ fn write_stall_is_reported() {
     put(&meta, [0], BODY_BYTES);
 
     assert!(EngineStats::of(&meta.database).is_stalled);
+}
+
+#[test]
+fn small_filters_spare_absent_keys_the_memtable_search() {
+    let directory = tempfile::tempdir().unwrap();
+    let meta = open(directory.path(), InlineStorage::Tables);
+    let idle = meta.figures().memtable_bytes;
+    assert!(idle < 512 << 10, "{idle}");
+    set_perf_stats(PerfStatsLevel::EnableCount);
+
+    for family in [Family::Objects, Family::Votes, Family::Registers] {
+        let (mut batch, mut counters) = (Batch::new(), PerfContext::default());
+        (0..100).for_each(|number| batch.put(family, key(number), "value"));
+        meta.write(&[batch], Durability::Derived).unwrap();
+        counters.reset();
+
+        for number in 0..200 {
+            assert_eq!(meta.get(family, &key(number)).unwrap().is_some(), number < 100);
+        }
+
+        assert_eq!(counters.metric(PerfMetric::BloomMemtableMissCount), 100, "{family:?}");
+    }
 }

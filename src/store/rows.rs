@@ -144,23 +144,49 @@ impl Rows {
         key: Bytes,
         decide: impl FnOnce(Option<&[u8]>) -> Result<RowUpdate<T>, E>,
     ) -> Result<Result<T, E>, StoreError> {
+        self.update_pair((family, key), None, |value, _| decide(value)).await
+    }
+
+    /// Behaves like [`Rows::update`], and also passes the newest value of the row `second` to
+    /// `decide`. That row must meet the conditions of [`Rows::newest`].
+    ///
+    /// # Errors
+    /// Returns the errors of [`Rows::update`].
+    #[doc(hidden)]
+    pub async fn update_pair<T, E>(
+        &self,
+        (family, key): (Family, Bytes),
+        second: Option<(Family, &Bytes)>,
+        decide: impl FnOnce(Option<&[u8]>, Option<Bytes>) -> Result<RowUpdate<T>, E>,
+    ) -> Result<Result<T, E>, StoreError> {
         let committer = &self.inner.committer;
         let mut is_fetched = false;
         let (outcome, wait): (Result<T, E>, CommitWait) = loop {
             let permit = committer.queue_capacity().await?;
             {
                 let _key = committer.lock_key(&key);
-                let observed = match is_fetched {
-                    true => Some(committer.newest(family, &key)?),
-                    false => committer.newest_cached(family, &key)?,
+                let read = |family: Family, key: &[u8]| match is_fetched {
+                    true => committer.newest(family, key).map(Some),
+                    false => committer.newest_cached(family, key),
                 };
-                if let Some(observed) = observed {
-                    break self.queue(decide(observed.value.as_deref()), &observed, permit)?;
+                let observed = read(family, &key)?;
+                let second = match second {
+                    Some((family, key)) => read(family, key)?.map(|row| row.value),
+                    None => Some(None),
+                };
+                if let (Some(observed), Some(second)) = (observed, second) {
+                    let decided = decide(observed.value.as_deref(), second);
+                    break self.queue(decided, &observed, permit)?;
                 }
             }
-            // Load the row into the cache without holding the key lock or a queue permit.
+            // Load the rows into the cache without holding the key lock or a queue permit.
             drop(permit);
-            self.read_from_disk(family, &key).await?;
+            let (key, second) = (key.clone(), second.map(|(family, key)| (family, key.clone())));
+            let loaded = self.scan_with(move |meta| {
+                meta.get(family, &key)?;
+                second.map_or(Ok(None), |(family, key)| meta.get(family, &key))
+            });
+            Box::pin(loaded).await?;
             is_fetched = true;
         };
         wait.done().await?;

@@ -9,7 +9,7 @@ use quorate_base::consensus::rules::{
 };
 use quorate_base::consensus::{
     Ballot, BallotLookup, Change, Decision, HistoryCoverage, Intent, Lineage, PartitionVoteState,
-    VoterConfig, VoterConfigNumber,
+    VoteMemory, VoterConfig, VoterConfigNumber,
 };
 use quorate_base::types::NodeId;
 
@@ -58,6 +58,8 @@ pub(crate) enum Start {
     Blind,
     /// A prepare followed by an accept.
     Full,
+    /// A prepare on this node, followed by an offer to the other nodes.
+    Offer(u8),
 }
 
 /// One operation of a plan.
@@ -110,6 +112,10 @@ impl Op {
 
     pub(crate) const fn reaching(self, reach: u8) -> Self {
         Self { reach, ..self }
+    }
+
+    pub(crate) const fn offered_by(self, name: u8) -> Self {
+        Self { start: Start::Offer(name), ..self }
     }
 
     pub(crate) const fn with_retry(self) -> Self {
@@ -300,6 +306,11 @@ faults! {
     ChosenByOne,
     ForgottenAdoptionDenied,
     ForgottenEffectDenied,
+    OfferWithoutPromise,
+    OfferIgnoresBase,
+    OfferOverOlderValue,
+    OfferStoredWithoutVote,
+    OfferReleasedEarly,
 }
 
 /// The production rules with at most one planted fault.
@@ -347,6 +358,24 @@ impl Rules for FaultyRules {
 
     fn may_keep(&self, config: &VoterConfig, holders: &BTreeSet<NodeId>) -> bool {
         ProductionRules.may_keep(config, holders) || self.is(Mutation::VersionBuiltOnMinority)
+    }
+
+    fn confirms_offer(
+        &self,
+        memory: VoteMemory,
+        held: Option<Ballot>,
+        base: Option<Ballot>,
+    ) -> bool {
+        match self.mutation {
+            Some(Mutation::OfferIgnoresBase) => true,
+            Some(Mutation::OfferOverOlderValue) => held <= base,
+            Some(Mutation::OfferStoredWithoutVote) => held == base,
+            _ => ProductionRules.confirms_offer(memory, held, base),
+        }
+    }
+
+    fn is_offer_confirmed(&self, acceptances: usize) -> bool {
+        ProductionRules.is_offer_confirmed(acceptances) || self.is(Mutation::OfferReleasedEarly)
     }
 
     fn remembers_without_vote(&self) -> bool {

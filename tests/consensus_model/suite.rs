@@ -19,6 +19,8 @@ pub(crate) fn plans() -> Vec<Plan> {
     plans.extend(purged());
     plans.extend(rebuilt());
     plans.extend(versioned_and_legacy());
+    plans.extend(offers());
+    plans.extend(offers_with_failures());
     for plan in &mut plans {
         plan.sometimes = expected_states(plan.name);
     }
@@ -64,6 +66,15 @@ fn expected_states(name: &str) -> Vec<ExpectedState> {
             let erased = |node: &Node| node.acceptor == Acceptor::default();
             world.result(1) == Some((&Outcome::Applied, 1)) && world.nodes.iter().all(erased)
         })],
+        "blind put, offer tried again" => vec![
+            ("the offer is applied", |_, world| world.result(1) == Some((&Outcome::Applied, 1))),
+            ("both peers decline, so the offer has no effect", |_, world| {
+                world.result(1) == Some((&Outcome::NotBegun, 1))
+            }),
+            ("the round after the offer finds the put", |_, world| {
+                matches!(world.result(1), Some((Outcome::Mismatch(_), 2)))
+            }),
+        ],
         _ => vec![],
     }
 }
@@ -265,6 +276,69 @@ fn versioned_and_legacy() -> Vec<Plan> {
     ]
 }
 
+/// Returns plans in which offers compete with other writes (rule 15).
+fn offers() -> Vec<Plan> {
+    let plan = Plan::new;
+    let (first, second) = (create(1).offered_by(1), create(2).at((2, 2)).offered_by(2));
+    vec![
+        plan("two offers", &[first.with_retry(), second]),
+        plan("create, offer", &[create(1).at((1, 3)), second]),
+        plan("blind put, offer tried again", &[blind(1), second.with_retry()]),
+        plan("blind put tried again, offer", &[blind(1).with_retry(), swap(1, 2).offered_by(1)]),
+        plan(
+            "two offers of one node, blind put",
+            &[
+                first,
+                swap(1, 2).at((3, 3)).offered_by(1).after(0),
+                blind(3).at((2, 2)).reaching(0b110),
+            ],
+        ),
+        Plan {
+            versioned: true,
+            ..plan(
+                "two offered versions",
+                &[version(1).offered_by(1), version(2).at((2, 2)).offered_by(2)],
+            )
+        },
+        Plan {
+            legacy: true,
+            ..plan(
+                "a key from before, two offers",
+                &[put(1), swap(1, 2).offered_by(1), swap(7, 3).offered_by(3)],
+            )
+        },
+    ]
+}
+
+/// Returns plans with offers and timeouts, anti-entropy, purges or a lost disk.
+fn offers_with_failures() -> Vec<Plan> {
+    let plan = Plan::new;
+    let offer = create(2).at((2, 2)).offered_by(3);
+    vec![
+        plan(
+            "offer cut short, offer",
+            &[create(1).offered_by(1).with_timeout(), swap(1, 2).offered_by(2).reaching(0b110)],
+        ),
+        Plan {
+            replays: 1,
+            duplicates: true,
+            ..plan("anti-entropy, blind put, offer, duplicates", &[blind(1), offer])
+        },
+        Plan { watermark: Some(2), ..plan("purge, delete, offer", &[delete(), offer.at((2, 3))]) },
+        Plan {
+            wiped: true,
+            ..plan("a wiped peer, blind put, offer", &[blind(1).reaching(0b011), offer])
+        },
+        Plan {
+            wiped: true,
+            ..plan(
+                "a wiped coordinator, blind put, offer",
+                &[blind(1).reaching(0b011), offer.offered_by(1)],
+            )
+        },
+    ]
+}
+
 /// Each planted fault and the name of the plan that detects it.
 pub(crate) const MUTATIONS: &[(Mutation, &str)] = &[
     (Mutation::BallotComesTwice, "two blind puts"),
@@ -309,6 +383,11 @@ pub(crate) const MUTATIONS: &[(Mutation, &str)] = &[
     (Mutation::ChosenByOne, "create tried again, create on two nodes"),
     (Mutation::ForgottenAdoptionDenied, "blind put tried again, swap, blind put, short memory"),
     (Mutation::ForgottenEffectDenied, "create tried again, swap, short lineage"),
+    (Mutation::OfferWithoutPromise, "create, offer"),
+    (Mutation::OfferIgnoresBase, "two offers"),
+    (Mutation::OfferOverOlderValue, "two offered versions"),
+    (Mutation::OfferStoredWithoutVote, "a wiped peer, blind put, offer"),
+    (Mutation::OfferReleasedEarly, "blind put, offer tried again"),
 ];
 
 /// Returns the longer plans, which run only in a large run.

@@ -10,15 +10,15 @@ use std::sync::Arc;
 use quorate_base::causality::HybridTime;
 use quorate_base::consensus::{
     AcceptHistory, Accepted, Acceptor, AcceptorRequest, AcceptorResponse, Ballot, Effect, Intent,
-    ObservedValue, Outcome, PartitionVoteState, Proposer, RegisterValue, Request, RetryMode, Step,
-    VoteMemory, VoterConfig, VoterConfigNumber, majority,
+    ObservedValue, Offer, Outcome, PartitionVoteState, Proposer, RegisterValue, Request, RetryMode,
+    Step, VoteMemory, VoterConfig, VoterConfigNumber, majority,
 };
 use quorate_base::types::OperationId;
 use stateright::{Model, Property};
 
 use crate::history::{Event, ObservedResult, RegisterOperation, is_linearizable};
 use crate::plan::{
-    ALL_NODES, Content, Edit, FaultyRules, Mutation, Plan, Start, TimeoutMode, node, number,
+    ALL_NODES, Content, Edit, FaultyRules, Mutation, Op, Plan, Start, TimeoutMode, node, number,
 };
 
 /// The fence that the faulty fence-based rebuild raises.
@@ -38,6 +38,8 @@ pub(crate) enum Message {
     /// A request to an acceptor. `from` is the operation whose coordinator sent it, or `None` for
     /// anti-entropy.
     Request { to: u8, from: Option<usize>, request_message: AcceptorRequest<Content> },
+    /// An accept that is valid only on a node that holds the value at `base`.
+    Offer { to: u8, from: usize, base: Option<Ballot>, accept: AcceptorRequest<Content> },
     /// A fast read of a node's accepted value.
     Read { to: u8, from: usize },
     /// A response to an operation's coordinator.
@@ -91,6 +93,8 @@ struct Client {
     /// A bit mask of the operations that completed before this one began.
     after: u16,
     stage: Stage,
+    /// The offer of the current attempt, and its accept.
+    offer: Option<Box<(Offer, AcceptorRequest<Content>)>>,
 }
 
 impl Client {
@@ -203,7 +207,7 @@ impl Plan {
         let (step, read_responses) = match plan.start {
             Start::Read => (Step::Wait, Some(BTreeMap::new())),
             Start::Blind => (coordinator.write_blind(ballot), None),
-            Start::Full => (coordinator.prepare(ballot), None),
+            Start::Full | Start::Offer(_) => (coordinator.prepare(ballot), None),
         };
         if read_responses.is_some() {
             let request_message = NODES.into_iter().filter(|name| self.reaches(op, *name));
@@ -220,8 +224,67 @@ impl Plan {
             pause: None,
         };
         state.clients[op].stage = stage;
-        state.next_operation = Some(op);
-        self.execute_step(state, op, step);
+        match (plan.start, step) {
+            (Start::Offer(local), Step::Send(prepare)) => self.offer(state, op, local, prepare),
+            (_, step) => {
+                state.next_operation = Some(op);
+                self.execute_step(state, op, step);
+            }
+        }
+    }
+
+    /// Runs `prepare` on the coordinator's node. Then sends the other nodes an offer, or `prepare`
+    /// if no offer is possible.
+    fn offer(
+        &self,
+        state: &mut ModelState,
+        op: usize,
+        local: u8,
+        prepare: AcceptorRequest<Content>,
+    ) {
+        let before = state.nodes.clone();
+        if let Some(response) = self.handle_request(state, local, Some(op), prepare.clone()) {
+            self.deliver_response(state, op, local, response);
+        }
+        if self.has_fault(Mutation::OfferWithoutPromise) {
+            state.nodes = before;
+        }
+        let Stage::Running { coordinator, .. } = &mut state.clients[op].stage else { return };
+        let offer = coordinator.offer();
+        for to in NODES.into_iter().filter(|name| *name != local && self.reaches(op, *name)) {
+            state.messages.insert(Arc::new(match offer.clone() {
+                Some((offer, accept)) => {
+                    Message::Offer { to, from: op, base: offer.base(), accept }
+                }
+                None => Message::Request { to, from: Some(op), request_message: prepare.clone() },
+            }));
+        }
+        state.clients[op].offer = offer.map(Box::new);
+    }
+
+    /// Updates an operation's offer, and sends the accepts that the offer releases.
+    fn advance_offer(&self, state: &mut ModelState, op: usize, update: impl FnOnce(&mut Offer)) {
+        let Some((offer, accept)) = state.clients[op].offer.as_deref_mut() else { return };
+        update(offer);
+        for voter in offer.release(&self.rules()) {
+            let (to, request_message) = (voter.as_bytes()[0], accept.clone());
+            state.messages.insert(Arc::new(Message::Request {
+                to,
+                from: Some(op),
+                request_message,
+            }));
+        }
+    }
+
+    /// Handles the response of a node that declined an operation's offer.
+    fn decline(&self, state: &mut ModelState, op: usize, from: u8) {
+        self.advance_offer(state, op, |offer| offer.record_decline(node(from)));
+        if let Client { stage: Stage::Running { coordinator, .. }, offer: Some(_), .. } =
+            &mut state.clients[op]
+        {
+            let step = coordinator.unsent(node(from));
+            self.execute_step(state, op, step);
+        }
     }
 
     /// Returns whether an operation's requests can reach a node.
@@ -231,6 +294,7 @@ impl Plan {
 
     fn retry(&self, state: &mut ModelState, op: usize, time: u64) {
         let blindly = self.ops[op].start == Start::Blind;
+        state.clients[op].offer = None;
         let Stage::Running { coordinator, read_responses, attempts, ballot_time, pause } =
             &mut state.clients[op].stage
         else {
@@ -309,6 +373,18 @@ impl Plan {
             Message::Response { to, from, response } => {
                 self.deliver_response(state, *to, *from, response.clone())
             }
+            Message::Offer { to, from, base, accept } => {
+                let Node { acceptor, vote_state, .. } = &state.nodes[usize::from(to - 1)];
+                if acceptor.admits_offer(&self.rules(), vote_state, ballot_of(accept), *base) {
+                    let request_message = accept.clone();
+                    let accept = Message::Request { to: *to, from: Some(*from), request_message };
+                    self.deliver(state, &Arc::new(accept), delivery);
+                } else if delivery == ResponseDelivery::Delivered {
+                    // A decline is evidence only because the offer is sent once (R1).
+                    state.messages.remove(message);
+                    self.decline(state, *from, *to);
+                }
+            }
             Message::Read { to, from } => {
                 state.touched = state.touched.max(*to);
                 self.read(state, *from, *to);
@@ -348,6 +424,7 @@ impl Plan {
         from: u8,
         response: AcceptorResponse<Content>,
     ) {
+        self.advance_offer(state, op, |offer| offer.record_response(&response));
         if let Stage::Running { coordinator, .. } = &mut state.clients[op].stage {
             let step = coordinator.handle(node(from), response);
             self.execute_step(state, op, step);
@@ -669,7 +746,7 @@ impl Plan {
                 Message::Request { to, from, .. } => {
                     (only.is_none() || *from == only) && self.may_touch(state, *to)
                 }
-                Message::Read { to, from } => {
+                Message::Read { to, from } | Message::Offer { to, from, .. } => {
                     (only.is_none() || Some(*from) == only) && self.may_touch(state, *to)
                 }
                 Message::Response { .. } => only.is_none(),
@@ -696,6 +773,7 @@ impl Plan {
             Message::Request { request_message, from: Some(_), .. } => {
                 self.lossy || accepts(request_message)
             }
+            Message::Offer { .. } => true,
             _ => false,
         }
     }
@@ -703,8 +781,9 @@ impl Plan {
     /// Applies the symmetry reduction: of several equivalent nodes, only the first may be touched
     /// next.
     fn may_touch(&self, state: &ModelState, name: u8) -> bool {
-        let is_symmetric =
-            !self.wiped && !self.legacy && self.ops.iter().all(|op| op.reach == ALL_NODES);
+        let treats_nodes_alike =
+            |op: &Op| op.reach == ALL_NODES && !matches!(op.start, Start::Offer(_));
+        let is_symmetric = !self.wiped && !self.legacy && self.ops.iter().all(treats_nodes_alike);
         !is_symmetric || name <= state.touched + 1
     }
 
@@ -770,6 +849,10 @@ impl Plan {
         state.messages.retain(|message| match &**message {
             Message::Response { to, .. } => !finished(*to),
             Message::Read { from, .. } => reads(*from),
+            Message::Offer { to, from, accept, .. } => {
+                let promised = nodes[usize::from(*to - 1)].acceptor.promised();
+                !finished(*from) || self.wiped || promised <= ballot_of(accept)
+            }
             Message::Request { to, from, request_message } => {
                 let replica = &nodes[usize::from(*to - 1)];
                 if request_message.electorate > replica.vote_state.electorate
@@ -786,6 +869,12 @@ impl Plan {
                 after != replica.acceptor
             }
         });
+    }
+}
+
+const fn ballot_of(request_message: &AcceptorRequest<Content>) -> Ballot {
+    match request_message.request {
+        Request::Prepare { ballot, .. } | Request::Accept { ballot, .. } => ballot,
     }
 }
 
@@ -948,7 +1037,7 @@ impl Model for Plan {
                 deferred_responses: held,
             }
         };
-        let waiting = Client { after: 0, stage: Stage::Waiting };
+        let waiting = Client { after: 0, stage: Stage::Waiting, offer: None };
         let mut clients = vec![waiting; self.ops.len()];
         if self.legacy {
             clients[0].stage = Stage::Finished { outcome: Outcome::Applied, attempts: 0 };

@@ -104,6 +104,7 @@ install_chromium() { [[ -n ${E2E_CHROMIUM:-} ]] || from_debian chromium; }
 install_garage() { from_conda garage bin/garage garage=2.2; }
 install_helm() { from_conda helm bin/helm kubernetes-helm=4.2.0; }
 install_iproute2() { from_debian tc iproute2; }
+install_jq() { from_debian jq; }
 install_kubernetes() { from_conda kubernetes bin/kube-apiserver kubernetes-server=1.34 etcd; }
 install_mc() { from_conda minio-client bin/mc minio-client=2025; }
 install_minio() { from_conda minio-server bin/minio minio-server=2025; }

@@ -40,7 +40,7 @@ def program(language):
 class Proxy:
     """One of them, with the manual's configuration, for names and ports of this machine."""
 
-    def __init__(self, language, cluster, folder):
+    def __init__(self, language, cluster, folder, heading: str = "# Reverse proxies"):
         self.port = free_port()
         self.endpoint = f"https://{DOMAIN}:{self.port}"
         self.log = folder / "log"
@@ -48,15 +48,19 @@ class Proxy:
         key = self.certificate.with_name("key.pem")
         both = folder / "both.pem"
         both.write_text(self.certificate.read_text() + key.read_text())
-        said = re.search(rf"```{language}\n(.*?)```", MANUAL.read_text(), re.DOTALL)[1]
+        said = re.search(rf"```{language}\n(.*?)```", MANUAL.read_text().partition(heading)[2], re.DOTALL)[1]
         for number, node in enumerate(cluster.nodes, 1):
             if language == "haproxy" and f"server n{number} " not in said:
                 said += f"    server n{number} n{number}.example.org:9000\n"
             said = said.replace(f"n{number}.example.org:9000", f"127.0.0.1:{node.s3_port}")
+            said = said.replace(f"n{number}.example.org:9004", f"127.0.0.1:{node.kv_port}")
         for name, here in {
             "/etc/ssl/s3-with-key.pem": both,
             "/etc/ssl/s3.pem": self.certificate,
             "/etc/ssl/s3.key": key,
+            "/etc/ssl/kv.pem": self.certificate,
+            "/etc/ssl/kv.key": key,
+            "kv.example.org": "localhost",
             "bind :443": f"bind 127.0.0.1:{self.port}",
             "listen 443": f"listen 127.0.0.1:{self.port}",
             "s3.example.org, *.s3.example.org": f"{DOMAIN}:{self.port}, *.{DOMAIN}:{self.port}",

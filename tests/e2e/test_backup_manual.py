@@ -29,13 +29,14 @@ def write_profile(file: pathlib.Path, node: Node, key: tuple[str, str]) -> None:
     file.write_text("".join(f"export {name}={shlex.quote(value)}\n" for name, value in variables.items()))
 
 
-def follow(heading: str, directory: pathlib.Path) -> None:
-    """Runs the shell commands of one section of the manual in a new shell."""
+def follow(heading: str, directory: pathlib.Path, omit: str | None = None) -> None:
+    """Runs the shell commands of one section of the manual in a new shell, except those that start with `omit`."""
     section = MANUAL.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     blocks = [textwrap.dedent(block) for block in re.findall(r"```sh\n(.*?) *```", section, re.DOTALL)]
     assert blocks
+    lines = [line for line in "".join(blocks).splitlines() if not (omit and line.startswith(omit))]
     run(
-        ["bash", "-euc", "cd\n" + "".join(blocks)],
+        ["bash", "-euc", "\n".join(["cd", *lines])],
         HOME=directory,
         PATH=f"{directory}:{os.environ['PATH']}",
         AWS_DEFAULT_REGION=REGION,

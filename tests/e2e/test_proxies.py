@@ -4,13 +4,15 @@ import contextlib
 import gzip
 import http.client
 import json
+import pathlib
 import shutil
 import ssl
 import time
+from collections.abc import Callable
 
 import pytest
 
-from cluster import until
+from cluster import FEW_PARTITIONS, Cluster, until
 from content import MIB, data
 from programs import run
 from proxies import DOMAIN, START, Proxy, program
@@ -169,3 +171,31 @@ def test_a_node_that_dies_is_left_out_within_seconds(cluster, bucket, proxies):
     for client in clients:
         until(lambda c=client: serves(c), 10, lambda: "a dead node still gets requests")
     assert time.monotonic() - died < 10
+
+
+def test_the_key_value_proxy_passes_bearer_tokens_and_repeats_no_write(
+    new_cluster: Callable[..., Cluster], tmp_path: pathlib.Path, request: pytest.FixtureRequest
+) -> None:
+    cluster = new_cluster(3, s3_config='trusted_proxies = ["127.0.0.1"]', partitions=FEW_PARTITIONS)
+    proxy = Proxy("nginx", cluster, tmp_path, "## The key-value API")
+    request.addfinalizer(proxy.end)
+    context = ssl.create_default_context(cafile=proxy.certificate)
+
+    def send(method: str, path: str, body: bytes = b"", **headers: str) -> tuple[int, bytes]:
+        peer = http.client.HTTPSConnection("127.0.0.1", proxy.port, timeout=60, context=context)
+        with contextlib.closing(peer), contextlib.suppress(ConnectionRefusedError):
+            peer.request(method, f"/kv/v1/{path}", body, {"Authorization": "Bearer " + ":".join(cluster.key)} | headers)
+            response = peer.getresponse()
+            return response.status, response.read()
+        return 0, b""
+
+    until(lambda: send("PUT", "shop?kv=strong")[0] in (200, 201), 30, proxy.log.read_text, proxy.must_be_alive)
+    assert send("PUT", "shop/a//b", b"blue")[0] == 204
+    assert send("GET", "shop/a//b?wait=1") == (200, b"blue")
+    assert send("POST", "shop", b'{"operations": [{"op": "get", "key": "a"}]}'.ljust(4 * MIB))[0] == 200
+    assert b"invalid_context" in send("PUT", "shop/a", b"x", **{"X-Quorate-Context": "A" * 16384})[1]
+
+    # By default, nginx would hide this failure by sending the PUT to another node.
+    cluster.nodes[2].kill()
+    until(lambda: send("PUT", "shop/c", b"x")[0] == 502, 30, proxy.log.read_text)
+    until(lambda: send("GET", "shop/a//b") == (200, b"blue"), 30, proxy.log.read_text)

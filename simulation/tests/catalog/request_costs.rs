@@ -1,5 +1,5 @@
-//! Request cost tests, measured in counted operations. They fail if a request becomes more than 10%
-//! more expensive or causes unnecessary network traffic.
+//! Request cost tests, measured in counted operations. They fail if a request becomes more
+//! expensive or causes unnecessary network traffic.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -14,24 +14,26 @@ use quorate_node::Node;
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId};
 use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::io_counters::{self, IoCounters};
+use quorate_simulation::tasks::on_behalf_of;
+use quorate_simulation::world::World;
 
 use super::{TestCluster, assert_object_size, put, with_options};
+use crate::costs::baseline::{Counts, assert_within, in_own_process, measure};
 
-/// The baseline cost of 100 sequential requests on three nodes: rows read, rows written, syncs,
-/// messages and bytes sent. Lower an entry when you make that request cheaper.
-const COSTS: [(&str, [u64; 5]); 8] = [
-    ("put 4 KiB", [900, 1_500, 300, 412, 904_744]),
-    ("put 64 KiB", [4_500, 4_800, 645, 812, 13_229_810]),
-    ("put 2 MiB", [4_503, 4_818, 905, 4_884, 419_566_852]),
-    ("get 4 KiB", [300, 0, 0, 200, 10_890]),
-    ("get 64 KiB", [300, 0, 0, 212, 11_344]),
-    ("get 2 MiB", [400, 0, 0, 212, 11_754]),
-    ("list 100", [20_000, 0, 0, 212, 413_554]),
-    ("delete", [900, 2_400, 300, 412, 70_744]),
+/// The rows of the baseline in `request_costs.txt`, in the order of their measurement.
+const MEASUREMENTS: [&str; 8] = [
+    "put 4 KiB",
+    "put 64 KiB",
+    "put 2 MiB",
+    "get 4 KiB",
+    "get 64 KiB",
+    "get 2 MiB",
+    "list 100",
+    "delete",
 ];
 
-/// The allowance for background activity during each measurement.
-const BACKGROUND_ALLOWANCE: [u64; 5] = [20, 10, 10, 12, 1_000];
+/// The time for which the follow-up work of requests is counted.
+const FOLLOW_UP: Duration = Duration::from_millis(400);
 
 const REQUESTS: u32 = 100;
 
@@ -58,18 +60,26 @@ fn key(name: &str) -> Key {
     Key::new(name.as_bytes().to_vec()).unwrap()
 }
 
-/// Returns the cost of `requests`, including the follow-up work in the next 400 ms.
+/// Returns the cost of `requests`, including their follow-up work.
 async fn cost(harness: &TestCluster, requests: impl Future) -> IoCounters {
     let _before = io_counters::take();
     requests.await;
-    harness.world().time().sleep(Duration::from_millis(400)).await;
+    harness.world().time().sleep(FOLLOW_UP).await;
     io_counters::take()
 }
 
-async fn sequentially<F: Future<Output = ()>>(request: impl Fn(u32) -> F) {
-    for number in 0..REQUESTS {
-        Box::pin(request(number)).await;
-    }
+/// Returns the cost of [`REQUESTS`] sequential requests through node 1, and of their follow-up work.
+async fn sequentially<F: Future<Output = ()>>(
+    harness: &TestCluster,
+    request: impl Fn(u32) -> F,
+) -> Counts {
+    let requests = async {
+        for number in 0..REQUESTS {
+            Box::pin(request(number)).await;
+        }
+        harness.world().time().sleep(FOLLOW_UP).await;
+    };
+    measure(on_behalf_of(World::node_id(1), requests)).await
 }
 
 async fn listed(
@@ -99,7 +109,14 @@ async fn idle_bucket(harness: &TestCluster) -> Arc<BucketRecord> {
 }
 
 #[test]
-fn request_costs_stay_within_ten_percent_of_the_baseline() {
+fn request_costs_stay_within_the_baseline() {
+    in_own_process(
+        "catalog::request_costs::request_costs_stay_within_the_baseline",
+        compare_with_baseline,
+    );
+}
+
+fn compare_with_baseline() {
     with_options(production_options(3, 0), 1, |harness| async move {
         let (bucket, node) = (&*idle_bucket(&harness).await, &*harness.node(1));
         let (sizes, mut costs) = ([4 << 10, 64 << 10, 2 << 20], Vec::new());
@@ -108,33 +125,22 @@ fn request_costs_stay_within_ten_percent_of_the_baseline() {
             let one = |number| async move {
                 drop(put(node, bucket, &format!("{size}/{number}"), size).await.unwrap())
             };
-            costs.push(cost(&harness, sequentially(one)).await);
+            costs.push(sequentially(&harness, one).await);
         }
         for size in sizes {
             let one = |number| async move {
                 assert_object_size(node, bucket, &key(&format!("{size}/{number}")), size).await
             };
-            costs.push(cost(&harness, sequentially(one)).await);
+            costs.push(sequentially(&harness, one).await);
         }
         let list =
             |_| async move { assert_eq!(listed(node, bucket, "4096/", 1_000).await.len(), 100) };
-        costs.push(cost(&harness, sequentially(list)).await);
+        costs.push(sequentially(&harness, list).await);
         let one = |number| async move { delete(node, bucket, &format!("4096/{number}")).await };
-        costs.push(cost(&harness, sequentially(one)).await);
+        costs.push(sequentially(&harness, one).await);
 
-        let counts =
-            |it: IoCounters| [it.rows_read, it.rows_written, it.syncs, it.messages, it.bytes_sent];
-        let now: Vec<(&str, [u64; 5])> =
-            COSTS.iter().map(|it| it.0).zip(costs.into_iter().map(counts)).collect();
-        for ((request, before), (_, counts)) in COSTS.iter().zip(&now) {
-            let within_budget = |index: usize| {
-                counts[index] <= before[index] + before[index] / 10 + BACKGROUND_ALLOWANCE[index]
-            };
-            assert!(
-                (0..5).all(within_budget),
-                "{request} exceeds its baseline {before:?}: {now:?}"
-            );
-        }
+        let measured: Vec<_> = MEASUREMENTS.into_iter().zip(costs).collect();
+        assert_within("tests/catalog/request_costs.txt", &measured);
     });
 }
 

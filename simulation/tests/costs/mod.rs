@@ -1,8 +1,11 @@
 //! Cost tests of background work. They count rows, seeks and messages at one size and at ten times
-//! that size, and fail if the counts grow (I16).
+//! that size, and fail if the counts grow (I16). `frontends` compares the costs of client requests
+//! with a baseline instead.
 
 mod anti_entropy;
+pub(crate) mod baseline;
 mod fetches;
+mod frontends;
 mod jobs;
 mod media;
 mod object_health;

@@ -7,6 +7,7 @@ mod corruption;
 mod foreign_store;
 mod harness;
 mod import;
+mod offers;
 mod outages;
 mod outbox;
 mod races;

@@ -12,12 +12,15 @@ use quorate_catalog::{
     BacklogLimit, CatalogError, DeletionRequest, Delivery, DeliveryError, DeliveryRequest,
     ObjectSettings, OverflowPolicy, ReplicationStatus, WriteCondition,
 };
+use quorate_cluster::membership::facts;
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{
     EventKind, NotificationRule, Purpose, ReplicationRule, SubscriptionRules,
 };
 use quorate_registry::{BucketRecord, RegistryError, Versioning};
 use quorate_simulation::coverage::ArmedCrash;
+use quorate_simulation::io_counters;
+use quorate_simulation::network::LinkQuality;
 use quorate_store::Family;
 
 use crate::strong::harness::{TestCluster, id, key, with_cluster};
@@ -119,6 +122,73 @@ fn rows_in(harness: &TestCluster, family: Family) -> usize {
     (1..=3).map(count).sum()
 }
 
+fn has_pending_changes(harness: &TestCluster) -> bool {
+    let is_indexed =
+        |number| harness.cluster.rows(id(number)).keys().any(|it| it.1.starts_with(b"outbox/"));
+    (1..=3).any(is_indexed)
+}
+
+/// Writes `count` keys through all nodes, and starts one write in each `interval`.
+async fn put_steadily(harness: &TestCluster, count: u8, interval: Duration) {
+    let write = async |number: u8| {
+        harness.cluster.world().time().sleep(interval * u32::from(number)).await;
+        put(harness, number % 3 + 1, &number.to_string(), 1).await;
+    };
+    join_all((0..count).map(write)).await;
+}
+
+#[test]
+fn acknowledgements_of_separate_writes_start_together() {
+    with_cluster(90, Level::Strong, |harness| async move {
+        let (target, time) = (Target::subscribe(&harness).await, harness.cluster.world().time());
+        harness.sleep(5).await;
+        let tick = Duration::from_millis(1);
+        let quality = LinkQuality { latency_min: tick, latency_max: tick, ..<_>::default() };
+        for (from, to) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
+            harness.cluster.world().network().set_quality(id(from), id(to), quality);
+        }
+        put_steadily(&harness, 60, tick).await;
+        time.sleep(Duration::from_millis(80)).await;
+        assert_eq!(target.kinds().len(), 60);
+        assert!(has_pending_changes(&harness));
+
+        let _before = io_counters::take();
+        let mut syncs_by_tick = Vec::new();
+        for _ in 0..250 {
+            time.sleep(tick).await;
+            syncs_by_tick.push(io_counters::take().syncs);
+        }
+        syncs_by_tick.retain(|syncs| *syncs > 0);
+
+        assert!(!has_pending_changes(&harness));
+        // Separate acknowledgements would commit during 60 ticks, like their writes.
+        assert!(syncs_by_tick.len() <= 20, "{syncs_by_tick:?}");
+    });
+}
+
+#[test]
+fn backlog_of_many_batches_is_delivered_once_and_acknowledged() {
+    with_cluster(91, Level::Strong, |harness| async move {
+        let target = Target::subscribe(&harness).await;
+        harness.sleep(5).await;
+        // Slow commits keep the acknowledgements in flight until sweeps have found their rows.
+        let slow_down = |by| (1..=3).for_each(|it| harness.cluster.world().slow_disk(id(it), by));
+        let names: Vec<String> = (0..360).map(|number| number.to_string()).collect();
+        for names in names.chunks(60) {
+            join_all(names.iter().map(|name| put(&harness, 1, name, 1))).await;
+        }
+        slow_down(Duration::from_millis(300));
+        harness.sleep(5).await;
+        slow_down(Duration::ZERO);
+        harness.sleep(15).await;
+
+        let mut delivered: Vec<_> = target.events.lock().iter().map(|it| it.0.clone()).collect();
+        delivered.sort_by_key(|name| name.parse::<u32>().unwrap());
+        assert_eq!(delivered, names);
+        assert!(!has_pending_changes(&harness));
+    });
+}
+
 #[test]
 fn gateway_with_an_outdated_bucket_record_causes_an_event() {
     with_cluster(80, Level::Strong, |harness| async move {
@@ -190,39 +260,62 @@ fn acknowledgement_does_not_change_the_modification_time() {
     });
 }
 
+/// Isolates node 1 during its writes, and checks that exactly those that took effect have an event.
+async fn isolate_during_writes(harness: Arc<TestCluster>) {
+    let target = Target::subscribe(&harness).await;
+    let (time, step) = (harness.cluster.world().time(), Duration::from_millis(1));
+    // The writes are in all stages of their rounds when their gateway is cut off.
+    let write = async |number: u32| {
+        time.sleep(step * number).await;
+        let name = number.to_string();
+        drop(Box::pin(harness.put(1, &name, "a", WriteCondition::Always)).await);
+    };
+    let isolate = async {
+        time.sleep(step * 150).await;
+        harness.isolate(1);
+    };
+    join(join_all((0..150).map(write)), isolate).await;
+    harness.sleep(30).await;
+    let mut happened = Vec::new();
+    for name in (0..150).map(|number| number.to_string()) {
+        let absent = Box::pin(harness.put(2, &name, "bb", WriteCondition::Absent)).await;
+        happened.extend(matches!(absent, Err(CatalogError::ConditionFailed)).then_some(name));
+    }
+    (2..=3).for_each(|other| harness.heal(1, other));
+    harness.sleep(60).await;
+
+    let events = target.events.lock().clone();
+    let mut reported: Vec<_> = events.into_iter().filter(|it| it.2 == 1).map(|it| it.0).collect();
+    reported.sort();
+    reported.dedup();
+    happened.sort();
+    assert!((1..150).contains(&happened.len()), "{happened:?}");
+    assert_eq!(reported, happened);
+}
+
+#[test]
+fn interrupted_offer_has_an_event_only_if_it_took_effect() {
+    with_cluster(84, Level::Strong, |harness| Box::pin(isolate_during_writes(harness)));
+}
+
 #[test]
 fn write_that_only_an_isolated_replica_accepted_has_no_event() {
     with_cluster(84, Level::Strong, |harness| async move {
-        let target = Target::subscribe(&harness).await;
-        let (time, step) = (harness.cluster.world().time(), Duration::from_micros(400));
-        // The writes are in all stages of their rounds when their gateway is cut off.
-        let write = async |number: u32| {
-            time.sleep(step * number).await;
-            let name = number.to_string();
-            drop(Box::pin(harness.put(1, &name, "a", WriteCondition::Always)).await);
-        };
-        let isolate = async {
-            time.sleep(step * 150).await;
-            harness.isolate(1);
-        };
-        join(join_all((0..150).map(write)), isolate).await;
-        harness.sleep(30).await;
-        let mut happened = Vec::new();
-        for name in (0..150).map(|number| number.to_string()) {
-            let absent = Box::pin(harness.put(2, &name, "bb", WriteCondition::Absent)).await;
-            happened.extend(matches!(absent, Err(CatalogError::ConditionFailed)).then_some(name));
+        // With an offer, a gateway never accepts before its peers. An older peer prevents offers.
+        let older = (facts::SMALL_REQUEST_REVISION - 1).to_string();
+        harness.sleep(5).await;
+        harness.node(3).membership.gossip().publish(facts::REVISION, older);
+        harness.sleep(10).await;
+        // Slow links keep many accepts in flight.
+        let network = harness.cluster.world().network();
+        for (from, to) in [(1, 2), (1, 3), (2, 1), (3, 1)] {
+            network.set_quality(
+                id(from),
+                id(to),
+                network.usual_quality().slow(Duration::from_millis(8)),
+            );
         }
-        (2..=3).for_each(|other| harness.heal(1, other));
-        harness.sleep(60).await;
-
-        let events = target.events.lock().clone();
-        let mut reported: Vec<_> =
-            events.into_iter().filter(|it| it.2 == 1).map(|it| it.0).collect();
-        reported.sort();
-        reported.dedup();
-        happened.sort();
-        assert!((1..150).contains(&happened.len()), "{happened:?}");
-        assert_eq!(reported, happened);
+        Box::pin(isolate_during_writes(harness)).await;
     });
 }
 
@@ -282,9 +375,7 @@ fn rejected_keys_delay_no_other_key_until_the_backlog_is_full() {
         // Removing the subscription discards its events.
         set_rules(&harness, Vec::new()).await;
         harness.sleep(30).await;
-        let is_indexed =
-            |number| harness.cluster.rows(id(number)).keys().any(|it| it.1.starts_with(b"outbox/"));
-        assert!(!(1..=3).any(is_indexed));
+        assert!(!has_pending_changes(&harness));
         assert_eq!(target.kinds(), [EventKind::Put]);
     });
 }

@@ -38,6 +38,7 @@ use super::route::{Operation, Route, route};
 use super::scan::ScanQuery;
 use super::waiting::{Subject, WaitingReads};
 use super::{access, batch, bucket, metrics, openapi, request, scan, value};
+use quorate_base::types::boxed_future;
 
 /// The time limit for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -167,14 +168,15 @@ impl KvFrontend {
         // Each kind of request has a future of its own size, so a waiting read holds little memory.
         let (name, operation) = match span.in_scope(|| self.admit(parts, &mut traffic)) {
             Ok(Admitted::InBucket(request)) if request.request_parts.query.has("wait") => {
-                ("wait", self.wait(request).boxed())
+                ("wait", boxed_future(|| self.wait(request)))
             }
             Ok(Admitted::InBucket(request)) => {
-                (request.route.operation.name(), self.run(request, body).boxed())
+                (request.route.operation.name(), boxed_future(|| self.run(request, body)))
             }
-            Ok(Admitted::CreateBucket(name, parts, caller)) => {
-                (Operation::CreateBucket.name(), self.create_bucket(name, parts, caller).boxed())
-            }
+            Ok(Admitted::CreateBucket(name, parts, caller)) => (
+                Operation::CreateBucket.name(),
+                boxed_future(|| self.create_bucket(name, parts, caller)),
+            ),
             Ok(Admitted::Document) => {
                 (Operation::Document.name(), ready(Ok(openapi::document().map(Body::from))).boxed())
             }
@@ -303,14 +305,18 @@ impl KvFrontend {
             Operation::Get | Operation::Head => value::get(call, &key()?, parts).await?,
             Operation::Put | Operation::Update | Operation::Delete => {
                 // The write has taken effect, so the limit on bytes must not reject its response.
-                return Ok(self.write(call, &request, body).await?.map(Body::from));
+                return Ok(boxed_future(|| self.write(call, &request, body))
+                    .await?
+                    .map(Body::from));
             }
-            Operation::Batch => return Box::pin(self.batch(call, &request, body)).await,
+            Operation::Batch => return boxed_future(|| self.batch(call, &request, body)).await,
             Operation::DeletePrefix => {
-                return Ok(Box::pin(batch::delete_prefix(call, parts)).await?.map(Body::from));
+                return Ok(boxed_future(|| batch::delete_prefix(call, parts))
+                    .await?
+                    .map(Body::from));
             }
             Operation::Scan | Operation::CreateBucket | Operation::Document => {
-                Box::pin(scan::scan(call, parts)).await?
+                boxed_future(|| scan::scan(call, parts)).await?
             }
         };
         finish_read(call, operation, reply)

@@ -9,6 +9,7 @@ use quorate_catalog::{KvConditions, KvTag, KvTags};
 use quorate_network::signature::RequestParts;
 
 use super::error::KvError;
+use quorate_network::http::HeaderLookup as _;
 
 /// The request header that sets a TTL, and the response header with the remaining seconds.
 pub(super) const TTL: &str = "x-quorate-ttl";
@@ -28,7 +29,7 @@ const LIST_ITEMS_MAX: usize = 32;
 /// # Errors
 /// Returns an error if the header is repeated or is not ASCII.
 pub(super) fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, KvError> {
-    let mut values = headers.get_all(name).into_iter();
+    let mut values = headers.every(name);
     let Some(value) = values.next() else { return Ok(None) };
     match (value.to_str(), values.next()) {
         (Ok(text), None) => Ok(Some(text.trim())),

@@ -16,6 +16,7 @@ use super::headers::{self, LEVEL};
 use super::response::CONTEXT;
 use super::route::Operation;
 use super::waiting::WAIT_SECONDS_MAX;
+use quorate_network::http::HeaderLookup as _;
 
 /// Request headers that select unsupported features.
 const UNSUPPORTED_HEADERS: [&str; 6] = [
@@ -77,7 +78,7 @@ pub(super) fn check(operation: Operation, parts: &RequestParts) -> Result<(), Kv
         return Err(KvError::new(Kind::InvalidKey, message));
     }
     let encoded = parts.header("content-encoding").is_some_and(|coding| coding != "identity");
-    let unsupported = UNSUPPORTED_HEADERS.iter().find(|name| parts.headers.contains_key(**name));
+    let unsupported = UNSUPPORTED_HEADERS.iter().find(|name| parts.headers.has(name));
     if let Some(name) = unsupported.copied().or(encoded.then_some("content-encoding")) {
         let message = format!("the header {name} is not supported");
         return Err(KvError::new(Kind::NotImplemented, message));

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use http::request::Parts;
 use http::{Method, Response, StatusCode};
@@ -45,6 +44,7 @@ use super::request::Request;
 use super::request::addressing;
 use super::request::headers::{self, LEVEL_HEADER};
 use super::request::ignored_headers::IgnoredHeader;
+use quorate_base::types::boxed_future;
 
 /// Timeout for receiving the fields of a browser form. It is short because the sender is
 /// unauthenticated until the fields have arrived.
@@ -156,7 +156,7 @@ impl S3Frontend {
     {
         let request = request.map(Body::new);
         let response = match self.shared.placements.get().filter(|it| it.is_active()) {
-            Some(placements) => self.route_between_sites(placements, request).boxed(),
+            Some(placements) => boxed_future(|| self.route_between_sites(placements, request)),
             None => self.serve_here(request),
         };
         response.await
@@ -210,7 +210,7 @@ impl S3Frontend {
         });
         // Report the requested consistency level if the handler reported no level, for example
         // after an error.
-        if let Some(level) = level.filter(|_| !reply.headers().contains_key(LEVEL_HEADER)) {
+        if let Some(level) = level.filter(|_| !reply.headers().contains_key(reply::LEVEL)) {
             reply::set(&mut reply, LEVEL_HEADER, &level.to_string());
         }
         if let Some(bucket) = self.shared.catalog.registry().bucket(&bucket) {
@@ -222,8 +222,8 @@ impl S3Frontend {
         if is_region_probe && reply.status() == StatusCode::FORBIDDEN {
             reply::set(&mut reply, "x-amz-bucket-region", &self.shared.region);
         }
-        reply::set(&mut reply, "x-amz-request-id", &ids.request);
-        reply::set(&mut reply, "x-amz-id-2", &ids.host);
+        reply::insert(&mut reply, reply::REQUEST_ID, &ids.request);
+        reply::insert(&mut reply, reply::HOST_ID, &ids.host);
         audit_notes::reply(name, &reply);
         record_metrics(name, &bucket, &reply, self.shared.clock.monotonic().since(started));
         self.shared.limiter.delay_rejection(reply)
@@ -264,7 +264,9 @@ impl S3Frontend {
             return Ok(Dispatch::Responded("Welcome", page));
         }
         match form::decoder(&request) {
-            Some(decoder) => self.admit_form(decoder, (request, peer), body, ids).await,
+            Some(decoder) => {
+                boxed_future(|| self.admit_form(decoder, (request, peer), body, ids)).await
+            }
             None => self.admit(request, peer, ids),
         }
     }
@@ -358,7 +360,7 @@ impl S3Frontend {
         let request = form.request(&form_request).inspect(audit_notes::request)?;
         let mut admitted = self.authorize(request, (caller, peer), Payload::Unsigned, ids)?;
         admitted.expectations.sizes = sizes;
-        admitted.form = Some(form);
+        admitted.form = Some(Box::new(form));
         Ok(Dispatch::Admitted(admitted))
     }
 
@@ -516,7 +518,7 @@ struct Admitted {
     payload: Payload,
     expectations: BodyExpectations,
     /// The browser form that carried the request, if any.
-    form: Option<Form>,
+    form: Option<Box<Form>>,
     /// The charge to the bucket's rate limit, if it depends on the result of the operation.
     deferred_charge: Option<DeferredCharge>,
 }

@@ -1,6 +1,8 @@
 //! The table of S3 operations. A request is parsed completely into an [`Operation`] before its
 //! handler runs.
 
+use futures_util::future::BoxFuture;
+
 use quorate_cluster::tables::Level;
 
 use super::access::permission::{Requirement, requirement};
@@ -16,6 +18,8 @@ use super::reply::Reply;
 use super::request::Request;
 use super::request::headers;
 use super::request::router::{self, Route};
+use quorate_base::types::boxed_future;
+use quorate_network::http::HeaderLookup as _;
 
 /// Default size limit for a request document.
 const DEFAULT_DOCUMENT_BYTES_MAX: usize = 1 << 20;
@@ -42,10 +46,14 @@ macro_rules! operations {
             ///
             /// # Errors
             /// Returns the error to send to the client.
-            pub(crate) async fn run(self, call: Call, body: UnreadBody) -> Result<Reply, S3Error> {
+            pub(crate) fn run(
+                self,
+                call: Call,
+                body: UnreadBody,
+            ) -> BoxFuture<'static, Result<Reply, S3Error>> {
                 // Box the future so that a small request does not allocate the state of the largest
                 // operation.
-                match self { $(Self::$name(operation) => Box::pin(operation.run(call, body)).await,)* }
+                match self { $(Self::$name(operation) => boxed_future(|| operation.run(call, body)),)* }
             }
 
             fn parse_route(route: Route, request: &Request) -> Result<Self, S3Error> {
@@ -236,12 +244,12 @@ impl Operation {
         if !self.supports_conditions() {
             headers::reject_conditions(request)?;
         }
-        if !self.uses_level() && request.headers.contains_key(headers::LEVEL_HEADER) {
+        if !self.uses_level() && request.headers.has(headers::LEVEL_HEADER) {
             return Err(S3Error::unsupported_header(headers::LEVEL_HEADER));
         }
         let creates_bucket = matches!(self, Self::CreateBucket(_));
         for name in [headers::REPLICATION_FACTOR_HEADER, headers::KV_MODE_HEADER] {
-            if !creates_bucket && request.headers.contains_key(name) {
+            if !creates_bucket && request.headers.has(name) {
                 return Err(S3Error::unsupported_header(name));
             }
         }
@@ -249,9 +257,9 @@ impl Operation {
         let names = request.headers.keys().map(http::HeaderName::as_str);
         let mut names = names.into_iter();
         let unused = names.find(|name| {
-            let private = request.header(name) == Some("private");
+            let is_private = || request.header(name) == Some("private");
             let accepts_acl = is_put_acl || creates_bucket || self.writes_object();
-            let sets_acl = acl::is_header(name) && !accepts_acl && !private;
+            let sets_acl = acl::is_header(name) && !accepts_acl && !is_private();
             let describes_object =
                 [tagging::HEADER, headers::REDIRECT_LOCATION_HEADER].contains(name);
             let appends = *name == headers::WRITE_OFFSET_HEADER;

@@ -1,4 +1,4 @@
-//! A deserializer that walks the maps, arrays and enums of a message, and passes every other value
+//! A deserializer that walks the maps, arrays and enums of a message, and passes most other values
 //! to rmp-serde.
 //!
 //! rmp-serde compiles its whole decoder for each visitor, and every struct, variant and set of
@@ -63,6 +63,12 @@ impl<'de> Reader<'de> {
     }
 
     fn take_name(&mut self) -> Result<&'de str, Error> {
+        if let [marker @ 0xa0..=0xbf, rest @ ..] = self.rest
+            && let Some((name, rest)) = rest.split_at_checked(usize::from(marker & 0x1f))
+        {
+            self.rest = rest;
+            return str::from_utf8(name).map_err(Error::Utf8Error);
+        }
         match (self.rest.first(), parse_header(self.rest)) {
             (Some(0xa0..=0xbf | 0xd9..=0xdb), Some(ValueHeader { bytes, rest, .. })) => {
                 self.rest = rest;
@@ -70,6 +76,33 @@ impl<'de> Reader<'de> {
             }
             _ => Err(self.mismatch(&"the name of a field or variant")),
         }
+    }
+
+    /// Takes the next value if it is a complete unsigned integer.
+    fn take_unsigned(&mut self) -> Option<u64> {
+        let (&marker, rest) = self.rest.split_first()?;
+        let (number, rest) = match marker {
+            0x00..=0x7f => (marker.into(), rest),
+            0xcc => rest.split_first().map(|(it, rest)| (u64::from(*it), rest))?,
+            0xcd => {
+                rest.split_first_chunk().map(|(it, rest)| (u16::from_be_bytes(*it).into(), rest))?
+            }
+            0xce => {
+                rest.split_first_chunk().map(|(it, rest)| (u32::from_be_bytes(*it).into(), rest))?
+            }
+            0xcf => rest.split_first_chunk().map(|(it, rest)| (u64::from_be_bytes(*it), rest))?,
+            _ => return None,
+        };
+        self.rest = rest;
+        Some(number)
+    }
+
+    /// Takes the next value if it is a complete byte string of at most 255 bytes, such as an ID.
+    fn take_short_bytes(&mut self) -> Option<&'de [u8]> {
+        let [0xc4, length, rest @ ..] = self.rest else { return None };
+        let (bytes, rest) = rest.split_at_checked(usize::from(*length))?;
+        self.rest = rest;
+        Some(bytes)
     }
 
     fn is_at_map(&self) -> bool {
@@ -146,6 +179,18 @@ macro_rules! forward_to_rmp_serde {
     )*};
 }
 
+/// Reads the most frequent encodings directly, because a value that rmp-serde decodes is parsed twice.
+macro_rules! read_directly {
+    ($take:ident, $visit:ident: $($method:ident)*) => {$(
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+            match self.$take() {
+                Some(value) => visitor.$visit(value),
+                None => self.take_value().$method(visitor),
+            }
+        }
+    )*};
+}
+
 macro_rules! forward_to_entries {
     ($($method:ident($($hint:ty),*))*) => {$(
         fn $method<V: Visitor<'de>>(self, $(_: $hint,)* visitor: V) -> Result<V::Value, Error> {
@@ -160,10 +205,15 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     forward_to_rmp_serde! {
         deserialize_any deserialize_ignored_any deserialize_unit deserialize_bool
         deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128
-        deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128
+        deserialize_u128
         deserialize_f32 deserialize_f64 deserialize_char deserialize_str deserialize_string
-        deserialize_bytes deserialize_byte_buf
     }
+
+    read_directly! {
+        take_unsigned, visit_u64: deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64
+    }
+
+    read_directly! { take_short_bytes, visit_borrowed_bytes: deserialize_bytes deserialize_byte_buf }
 
     forward_to_entries! {
         deserialize_seq() deserialize_map() deserialize_tuple(usize)
@@ -404,6 +454,17 @@ mod tests {
         let bytes = rmp_serde::to_vec(&(Bytes::from(all.clone()), 7)).unwrap();
 
         assert_eq!(read::<(Vec<u8>, u8)>(&bytes).unwrap(), (all, 7));
+    }
+
+    #[test]
+    fn integers_of_every_width_keep_their_value_and_their_range() {
+        for number in (0..64).flat_map(|shift| [u64::MAX >> shift, 1 << shift]) {
+            let bytes = rmp_serde::to_vec(&number).unwrap();
+
+            assert_eq!(read::<u64>(&bytes).unwrap(), number);
+            assert_eq!(read::<u16>(&bytes).ok(), u16::try_from(number).ok());
+            assert!(read::<u64>(&bytes[..bytes.len() - 1]).is_err());
+        }
     }
 
     #[test]

@@ -168,6 +168,23 @@ impl<V: Content> Acceptor<V> {
         }
     }
 
+    /// Returns whether an [offer](super::Offer) that builds on the value at `base` may be handled
+    /// as an accept at `ballot`. If not, the caller must store nothing. An acceptor that has reached
+    /// `ballot` cannot store the offer, so it gives its ordinary response.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn admits_offer(
+        &self,
+        rules: &impl Rules,
+        partition_state: &PartitionVoteState,
+        ballot: Ballot,
+        base: Option<Ballot>,
+    ) -> bool {
+        let held = self.standing(partition_state).map(|held| held.ballot);
+        self.accepted_ballot() >= Some(ballot)
+            || rules.confirms_offer(partition_state.memory, held, base)
+    }
+
     /// Returns the rejection for a request that the node cannot serve for a local reason, such as a
     /// full disk or a changed bucket. Nothing is stored, so a duplicate of the request may still
     /// succeed.

@@ -24,6 +24,7 @@ mod ballot;
 mod cell;
 mod history;
 mod message;
+mod offer;
 mod operation;
 mod promises;
 mod proposer;
@@ -39,6 +40,7 @@ pub use message::{
     AcceptorRejection, AcceptorRequest, AcceptorResponse, PriorAcceptance, RejectedRequest,
     RejectionReason, Request,
 };
+pub use offer::Offer;
 pub use operation::{Change, Decision, Intent, ObservedValue, Outcome};
 pub use proposer::{Proposer, RetryMode, Step};
 pub use voter_config::{VoterConfig, VoterConfigNumber, majority, tolerated_failures};

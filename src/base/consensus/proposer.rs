@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::offer::Offer;
 use crate::causality::HybridTime;
 use crate::types::{NodeId, OperationId};
 
@@ -177,6 +178,38 @@ where
         let inquiry = AttemptQuery { operation: self.operation, earlier };
         let inquiry = (!inquiry.earlier.is_empty()).then_some(inquiry);
         self.send(Request::Prepare { ballot, inquiry })
+    }
+
+    /// Ends the prepare phase one promise short of a majority, and returns the accept that the
+    /// driver must send to the other voters as an [`Offer`] (rule 15). The driver reports a voter
+    /// that declines with [`Proposer::unsent`].
+    ///
+    /// Returns `None` if the prepare phase must continue. That includes a failed condition, because
+    /// the value that failed it may be stale (rule 6).
+    #[doc(hidden)]
+    pub fn offer(&mut self) -> Option<(Offer, AcceptorRequest<V>)> {
+        let (Phase::Preparing(round), Intent::Change(change)) = (&self.phase, &self.intent) else {
+            return None;
+        };
+        let (ballot, base) = (round.ballot, round.promises.accepted.highest(&self.rules));
+        let holders = round.promises.accepted.holders(base.ballot);
+        if !self.attempts.is_empty() || !self.rules.may_offer(&self.voter_config, &holders) {
+            return None;
+        }
+        let Decision::Write(content) = change.apply(base.cell.content.as_ref()) else {
+            return None;
+        };
+        let lineage =
+            base.cell.lineage.extended(self.operation, ballot, self.rules.lineage_bound());
+        let cell = RegisterValue { content, lineage };
+        let Step::Send(request) = self.send_accept(ballot, cell, Purpose::Apply) else {
+            return None;
+        };
+        let offer = Offer::new(ballot, base.ballot, holders.iter().copied().collect());
+        // These nodes receive the value only after another voter has stored it. The attempt
+        // therefore has no effect if all other voters reject it (R2).
+        self.attempt_mut(ballot)?.untouched = holders;
+        Some((offer, request))
     }
 
     /// Continues the operation in a new voter configuration (R10). If the latest value includes an
@@ -359,10 +392,11 @@ where
         if !self.rules.are_enough(&self.voter_config, &round.accepted) {
             return Step::Wait;
         }
-        let (own, cell) = (round.ballot, round.cell.clone());
+
         match round.purpose {
             Purpose::WriteBack => {
-                self.end(self.outcome_for(ObservedValue { ballot: Some(own), cell }))
+                let seen = ObservedValue { ballot: Some(round.ballot), cell: round.cell.clone() };
+                self.end(self.outcome_for(seen))
             }
             Purpose::Supersede => self.end(Outcome::NotBegun),
             Purpose::CommitBase => {

@@ -15,7 +15,7 @@ use super::acceptor::{PartitionVoteState, VoteMemory};
 use super::ballot::Ballot;
 use super::cell::Lineage;
 use super::history::{BallotLookup, HistoryCoverage};
-use super::voter_config::{VoterConfig, VoterConfigNumber};
+use super::voter_config::{VoterConfig, VoterConfigNumber, majority};
 
 /// The maximum number of operations in a value's lineage.
 pub const LINEAGE_LENGTH_MAX: usize = 8;
@@ -186,6 +186,29 @@ pub trait Rules {
     /// (R7).
     fn may_keep(&self, config: &VoterConfig, holders: &BTreeSet<NodeId>) -> bool {
         config.is_majority(holders)
+    }
+
+    /// Returns whether a value may be offered, given the nodes that have promised and hold its base.
+    /// Any further voter must complete a majority (rule 15).
+    fn may_offer(&self, config: &VoterConfig, holders: &BTreeSet<NodeId>) -> bool {
+        config.members().intersection(holders).count() + 1 >= majority(config.members().len())
+    }
+
+    /// Returns whether an acceptor whose value has the ballot `held` completes the majority of
+    /// promises for an offer. It must vote, and it must hold exactly the base (rule 15 and R7).
+    fn confirms_offer(
+        &self,
+        memory: VoteMemory,
+        held: Option<Ballot>,
+        base: Option<Ballot>,
+    ) -> bool {
+        self.votes(memory) && held == base
+    }
+
+    /// Returns whether an offered value may be sent as an ordinary accept. Only an acceptance
+    /// proves that a majority has promised and reported the base (rule 15).
+    fn is_offer_confirmed(&self, acceptances: usize) -> bool {
+        acceptances > 0
     }
 
     /// Returns whether an attempt provably had no effect, because no voter stored it or ever will

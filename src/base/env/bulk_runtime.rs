@@ -4,15 +4,17 @@
 //! of such tasks may be queued. This runtime gives them their own queue, on threads with a lower OS
 //! priority.
 //!
-//! The bulk threads only poll tasks. Sockets and timers stay registered with the main runtime, so a
-//! task on either runtime can wait on them.
+//! Timers and new sockets are registered with the main runtime, so a task on either runtime can wait
+//! on them. Each event on such a socket wakes a main thread, which preempts a bulk thread only to
+//! pass the event on. A large transfer therefore moves its socket with [`SocketPoller`].
 
-use std::cell::Cell;
+use std::cell::OnceCell;
 use std::future::poll_fn;
 use std::io;
 
 use futures_util::future::BoxFuture;
 use rustix::process::{getpriority_process, setpriority_process};
+use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::real::TokioTasks;
@@ -22,8 +24,51 @@ use super::tasks::{TaskHandle, Tasks};
 /// busy normal thread still gets a tenth of a core.
 const NICE_INCREMENT: i32 = 10;
 
+/// Number of tasks that a busy bulk thread polls between two checks of the sockets. Tokio's default
+/// of 61 assumes much shorter tasks.
+const EVENT_INTERVAL: u32 = 8;
+
 thread_local! {
-    static IS_BULK_THREAD: Cell<bool> = const { Cell::new(false) };
+    /// The bulk runtime that this thread belongs to, if any.
+    static BULK_RUNTIME: OnceCell<Handle> = const { OnceCell::new() };
+}
+
+pub(super) fn is_bulk_thread() -> bool {
+    BULK_RUNTIME.try_with(|runtime| runtime.get().is_some()).unwrap_or(false)
+}
+
+/// The runtime whose threads wait for the events of a socket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SocketPoller {
+    /// The main runtime, which polls every new socket.
+    Main,
+    /// The bulk runtime.
+    Bulk,
+}
+
+impl SocketPoller {
+    /// Returns the runtime of the calling thread.
+    #[must_use]
+    pub fn current() -> Self {
+        if is_bulk_thread() { Self::Bulk } else { Self::Main }
+    }
+
+    /// Moves `socket`, which `self` polls, to the runtime of the calling task, and updates `self`.
+    /// A task that was waiting for the socket must poll it again.
+    ///
+    /// # Errors
+    /// Returns an error, and closes the socket, if the kernel rejects the registration or the
+    /// runtime is stopping.
+    pub fn move_here(&mut self, socket: TcpStream) -> io::Result<TcpStream> {
+        if *self == Self::current() {
+            return Ok(socket);
+        }
+        *self = Self::current();
+        BULK_RUNTIME.with(|runtime| {
+            let _entered = runtime.get().map(Handle::enter);
+            TcpStream::from_std(socket.into_std()?)
+        })
+    }
 }
 
 /// The bulk runtime, with one thread per core. Dropping it cancels its tasks. Drop it before the
@@ -39,11 +84,17 @@ impl BulkThreads {
         // On Linux, the nice value is per thread and is inherited from the creating thread.
         let nice = getpriority_process(None).unwrap_or_default() + NICE_INCREMENT;
         let begin = move || {
-            IS_BULK_THREAD.set(true);
+            BULK_RUNTIME.with(|runtime| drop(runtime.set(Handle::current())));
             // If the priority cannot be lowered, bulk tasks still benefit from a separate queue.
             let _lowered = setpriority_process(None, nice);
         };
-        Builder::new_multi_thread().thread_name("bulk").on_thread_start(begin).build().map(Self)
+        Builder::new_multi_thread()
+            .thread_name("bulk")
+            .enable_io()
+            .event_interval(EVENT_INTERVAL)
+            .on_thread_start(begin)
+            .build()
+            .map(Self)
     }
 
     /// Returns a spawner that runs bulk tasks on this runtime and all other tasks on `main`.
@@ -76,7 +127,7 @@ impl Tasks for DualRuntimeTasks {
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         // A thread created by a bulk thread inherits its low priority and cannot raise it. Such a
         // thread must not join the blocking pool that commits rows.
-        let pool = if IS_BULK_THREAD.get() { &self.bulk } else { &self.main };
+        let pool = if is_bulk_thread() { &self.bulk } else { &self.main };
         pool.run_blocking(work);
     }
 }
@@ -137,5 +188,33 @@ mod tests {
 
             assert_eq!(ended.await.unwrap(), Ok(()));
         });
+    }
+
+    #[test]
+    fn moved_socket_depends_only_on_its_new_runtime() {
+        use std::io::Write as _;
+        use tokio::io::AsyncReadExt as _;
+
+        let main = Builder::new_current_thread().enable_all().build().unwrap();
+        let bulk = BulkThreads::start().unwrap();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let socket = main.block_on(TcpStream::connect(listener.local_addr().unwrap())).unwrap();
+        listener.accept().unwrap().0.write_all(&[1, 2]).unwrap();
+        let (sender, receiver) = mpsc::channel();
+
+        // The main runtime does not run during this task.
+        let read = async move {
+            let mut poller = SocketPoller::Main;
+            let mut socket = poller.move_here(socket).unwrap();
+            let first = socket.read_u8().await.unwrap();
+            sender.send((first, poller, socket)).unwrap();
+        };
+        bulk.beside(main.handle()).spawn_bulk("read", Box::pin(read)).detach();
+        let (first, mut poller, socket) = receiver.recv_timeout(Duration::from_secs(60)).unwrap();
+        assert_eq!((first, poller), (1, SocketPoller::Bulk));
+
+        let mut socket = main.block_on(async { poller.move_here(socket) }).unwrap();
+        drop(bulk);
+        assert_eq!((main.block_on(socket.read_u8()).unwrap(), poller), (2, SocketPoller::Main));
     }
 }

@@ -10,7 +10,9 @@
 mod bulk_runtime;
 mod clock;
 mod cpu;
+mod deferred_wake;
 mod entropy;
+mod future_set;
 pub mod log;
 pub mod metrics;
 pub mod mutation;
@@ -20,10 +22,12 @@ mod tasks;
 pub mod timeline;
 mod workers;
 
-pub use bulk_runtime::BulkThreads;
+pub use bulk_runtime::{BulkThreads, SocketPoller};
 pub use clock::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
 pub use cpu::{UnsupportedCpu, check_cpu};
+pub use deferred_wake::wake_deferred;
 pub use entropy::Entropy;
+pub use future_set::FutureSet;
 pub use real::{OsClock, OsEntropy, TokioTasks};
 pub use tasks::{TaskHandle, Tasks, blocking, is_bulk};
 pub use workers::{LastStep, NextStep, Step, Worker, WorkerPhase, WorkerState, Workers};

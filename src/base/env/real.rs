@@ -9,9 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
-use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::RngCore as _;
 
 use super::clock::{Clock, Monotonic, UnixMillis};
 use super::entropy::Entropy;
@@ -54,16 +52,16 @@ impl Clock for OsClock {
     }
 }
 
-/// A cryptographic random number generator seeded by the operating system.
-pub struct OsEntropy {
-    generator: Mutex<StdRng>,
-}
+/// A cryptographic random number generator seeded by the operating system. Each thread has its own
+/// state, so requests share no lock.
+#[non_exhaustive]
+pub struct OsEntropy {}
 
 impl OsEntropy {
-    /// Creates a generator with a new seed.
+    /// Creates a generator.
     #[must_use]
     pub fn new() -> Self {
-        Self { generator: Mutex::new(StdRng::from_os_rng()) }
+        Self {}
     }
 }
 
@@ -75,7 +73,7 @@ impl Default for OsEntropy {
 
 impl Entropy for OsEntropy {
     fn next_u64(&self) -> u64 {
-        self.generator.lock().next_u64()
+        rand::rng().next_u64()
     }
 
     fn fork(&self, _label: &str) -> Arc<dyn Entropy> {

@@ -5,6 +5,7 @@
 //! 2. A [`Key`] is 1 to 1,024 bytes of UTF-8 and may contain any character.
 
 mod backoff;
+mod boxed_future;
 mod bytecount;
 mod erasure_code;
 mod id;
@@ -19,6 +20,7 @@ mod user_input;
 mod zone;
 
 pub use backoff::ExponentialBackoff;
+pub use boxed_future::boxed_future;
 pub use bytecount::{ByteCount, ParseByteCountError};
 pub use erasure_code::{Code, ParseCodeError};
 pub use id::{BucketId, ClusterId, DiskId, ExtentId, NodeId, OperationId, ParseIdError, UploadId};

@@ -269,7 +269,8 @@ fn is_closed(row: &UploadRow) -> bool {
     matches!(state, UploadState::Aborted | UploadState::Completed { .. })
 }
 
-/// Adds a queue entry to `batch` for everything that `change` leaves unreferenced or closes.
+/// Adds a queue entry to `batch` for everything that a change of an upload or of a version leaves
+/// unreferenced or closes.
 ///
 /// # Errors
 /// Returns an error if a record cannot be decoded.
@@ -281,13 +282,7 @@ pub(crate) fn queue_garbage(
     if change.before.is_none() && change.incoming == change.after && !is_upload(change) {
         return Ok(());
     }
-    let mut put = |object: &ObjectName, id: [u8; 16], (kind, referrers)| {
-        let name = GcEntryKey { partition: change.partition, object: object.clone(), id };
-        let row = GcEntry { kind, n: change.n, since: now, referrers };
-        let row = encode_format(&row).map_err(|error| corrupt_error(&error))?;
-        batch.put(Family::Unrefs, name.key(), row);
-        Ok::<_, ReplicationError>(())
-    };
+
     let routing = change.row.routing.clone();
     let (object, unreferenced, referrers) = if is_upload(change) {
         let (before, after, unreferenced) = decode_change::<UploadRow>(change, extents_of_upload)?;
@@ -296,13 +291,19 @@ pub(crate) fn queue_garbage(
         };
         let object = ObjectName { routing, sort };
         if is_closed(&after) && !before.as_ref().is_some_and(is_closed) {
-            put(&object, *upload.as_bytes(), (GcEntryKind::Parts, None))?;
+            queue_entry(change, (&object, *upload.as_bytes()), GcEntryKind::Parts, now, batch)?;
         } else if is_completing(&after) && !before.as_ref().is_some_and(is_completing) {
-            put(&object, *upload.as_bytes(), (GcEntryKind::Completing, None))?;
+            queue_entry(
+                change,
+                (&object, *upload.as_bytes()),
+                GcEntryKind::Completing,
+                now,
+                batch,
+            )?;
         }
         // No version completed from the upload is older than the upload.
         (object, unreferenced, Referrers::Since(earliest_version_time(upload)))
-    } else if change.row.table == TableId::Versions {
+    } else {
         let (before, _, unreferenced) = decode_change::<VersionRow>(change, extents_of_version)?;
         let Some((sort, name)) = parse_version_key(&change.row.sort) else {
             return Err(ReplicationError::Damaged("invalid row key in the versions table".into()));
@@ -315,33 +316,58 @@ pub(crate) fn queue_garbage(
         let referrers =
             uploads.map(earliest_version_time).min().map_or(Referrers::One(name), Referrers::Since);
         (ObjectName { routing, sort }, unreferenced, referrers)
-    } else {
-        let (before, after, unreferenced) = decode_change::<ObjectRow>(change, extents_of_object)?;
-        let object = ObjectName { routing, sort: change.row.sort.clone() };
-        let has_versions = after.version_state.is_some();
-        let since = match unreferenced.is_empty() {
-            true => HybridTime::default(),
-            false => earliest_referrer_time(
-                before.as_ref(),
-                &decode_format::<ObjectRow>(change.incoming)?,
-            ),
-        };
-        let before = before.as_ref().and_then(VersionState::of);
-        let after = VersionState::of(&after);
-        let replaced_null = before.and_then(|before| before.null_dropped_by(after.as_ref()));
-        if let Some(name) = replaced_null.filter(|_| has_versions) {
-            put(&object, name.to_bytes(), (GcEntryKind::Version, None))?;
-        }
-        // If the previous version was moved to its own row, that row now holds the references.
-        let is_moved_to_row = before
-            .is_some_and(|before| after.is_some_and(|after| after.replaced == Some(before.name)));
-        let referrers = match before {
-            Some(before) if is_planted(Mutation::AskOldName) => Referrers::One(before.name),
-            _ => Referrers::Since(since),
-        };
-        (object, if is_moved_to_row { ReferencedExtents::new() } else { unreferenced }, referrers)
     };
     queue_extents(change, (&object, referrers), unreferenced, now, batch)
+}
+
+/// Behaves like [`queue_garbage`] for a change of an object, whose records the caller has decoded.
+/// `before` is `None` if the previous record is corrupt, and the other replicas then queue its extents.
+///
+/// # Errors
+/// Returns an error if an entry cannot be encoded.
+pub(crate) fn queue_object_garbage(
+    change: &Change<'_>,
+    (before, incoming, after): (Option<&ObjectRow>, &ObjectRow, &ObjectRow),
+    now: HybridTime,
+    batch: &mut Batch,
+) -> Result<(), ReplicationError> {
+    if change.before.is_none() && change.incoming == change.after {
+        return Ok(());
+    }
+    let previous = before.map(extents_of_object).unwrap_or_default();
+    let unreferenced =
+        dropped_references(previous, extents_of_object(incoming), &extents_of_object(after));
+    let object = ObjectName { routing: change.row.routing.clone(), sort: change.row.sort.clone() };
+    let has_versions = after.version_state.is_some();
+    let since = earliest_referrer_time(before, incoming);
+    let (before, after) = (before.and_then(VersionState::of), VersionState::of(after));
+    let replaced_null = before.and_then(|before| before.null_dropped_by(after.as_ref()));
+    if let Some(name) = replaced_null.filter(|_| has_versions) {
+        queue_entry(change, (&object, name.to_bytes()), GcEntryKind::Version, now, batch)?;
+    }
+    // If the previous version was moved to its own row, that row now holds the references.
+    if before.is_some_and(|before| after.is_some_and(|after| after.replaced == Some(before.name))) {
+        return Ok(());
+    }
+    let referrers = match before {
+        Some(before) if is_planted(Mutation::AskOldName) => Referrers::One(before.name),
+        _ => Referrers::Since(since),
+    };
+    queue_extents(change, (&object, referrers), unreferenced, now, batch)
+}
+
+/// Adds a queue entry for the upload or the version `id` of `object` to `batch`.
+fn queue_entry(
+    change: &Change<'_>,
+    (object, id): (&ObjectName, [u8; 16]),
+    kind: GcEntryKind,
+    now: HybridTime,
+    batch: &mut Batch,
+) -> Result<(), ReplicationError> {
+    let key = GcEntryKey { partition: change.partition, object: object.clone(), id }.key();
+    let entry = GcEntry { kind, n: change.n, since: now, referrers: None };
+    batch.put(Family::Unrefs, key, encode_format(&entry).map_err(|it| corrupt_error(&it))?);
+    Ok(())
 }
 
 /// Adds a queue entry or a pack note to `batch` for each extent that `object` no longer references.

@@ -109,6 +109,12 @@ impl Derived {
         derived
     }
 
+    pub(super) fn of_object(row: &RowKey, stored: &ObjectRow, small_max: ByteCount) -> Self {
+        let mut derived = Self { has_lifecycle: !stored.is_tombstone(), ..Self::default() };
+        derived.add_object(row, stored.object.as_ref(), stored.written(), small_max);
+        derived
+    }
+
     fn add_record(
         &mut self,
         row: &RowKey,
@@ -117,11 +123,7 @@ impl Derived {
         value_size: ValueSize,
     ) -> Result<(), FormatError> {
         match row.table {
-            TableId::Objects => {
-                let stored = decode_format::<ObjectRow>(record)?;
-                self.has_lifecycle = !stored.is_tombstone();
-                self.add_object(row, stored.object.as_ref(), stored.written(), small_max);
-            }
+            TableId::Objects => *self = Self::of_object(row, &decode_format(record)?, small_max),
             TableId::Versions => {
                 if let Some(stored) = decode_format::<VersionRow>(record)?.stored {
                     self.has_lifecycle = true;

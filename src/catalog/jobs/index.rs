@@ -10,11 +10,12 @@ use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
+use crate::rows::ObjectRow;
 use crate::service::Catalog;
 use quorate_base::codec::decode_message;
 use quorate_base::env::log;
 use quorate_base::types::{BucketId, ByteCount};
-use quorate_cluster::tables::{NodeContext, ReplicationError, RowKey};
+use quorate_cluster::tables::{Change, NodeContext, ReplicationError, RowKey};
 use quorate_registry::bucket_of;
 use quorate_store::{Batch, Family, KeyRange, MetaStore, Operation, StoreError, Visit};
 
@@ -107,13 +108,12 @@ impl JobIndex {
         })
     }
 
+    fn small_max(&self) -> ByteCount {
+        self.small_max.get().copied().unwrap_or(ByteCount(0))
+    }
+
     pub(super) fn derive(&self, row: &RowKey, record: Option<&[u8]>) -> Derived {
-        Derived::of(
-            row,
-            record,
-            self.small_max.get().copied().unwrap_or(ByteCount(0)),
-            self.value_size,
-        )
+        Derived::of(row, record, self.small_max(), self.value_size)
     }
 
     /// Adds the index writes for a changed or removed row to `batch`, and announces the batch.
@@ -125,17 +125,44 @@ impl JobIndex {
         batch: &mut Batch,
     ) {
         if before != after {
-            let (before, after) = (self.derive(row, before), self.derive(row, after));
-            before.replace_entries(&after, batch);
-            self.cells.replace_total(row, before.total, after.total, batch);
-            if (before.has_lifecycle || after.has_lifecycle) && self.has_rules_for(row) {
-                // The time makes the key unique, so the worker cannot delete an unread change.
-                let (stem, time) = (key_stem(row.table, &row.sort), context.now().0.to_be_bytes());
-                let key = [CHANGED_KEYS, &row.routing, stem, &[0], &time].concat();
-                batch.put(Family::Local, key, Bytes::new());
-            }
+            self.replace(context, row, [self.derive(row, before), self.derive(row, after)], batch);
         }
         self.announce(batch);
+    }
+
+    /// Behaves like [`JobIndex::index_change`] for decoded object records. `before` is `None` if the
+    /// previous record is absent or corrupt.
+    pub(crate) fn index_object(
+        &self,
+        context: &NodeContext,
+        change: &Change<'_>,
+        (before, after): (Option<&ObjectRow>, &ObjectRow),
+        batch: &mut Batch,
+    ) {
+        if change.before != Some(change.after) {
+            let derive =
+                |record: &ObjectRow| Derived::of_object(change.row, record, self.small_max());
+            let before = before.map_or_else(|| self.derive(change.row, change.before), derive);
+            self.replace(context, change.row, [before, derive(after)], batch);
+        }
+        self.announce(batch);
+    }
+
+    fn replace(
+        &self,
+        context: &NodeContext,
+        row: &RowKey,
+        [before, after]: [Derived; 2],
+        batch: &mut Batch,
+    ) {
+        before.replace_entries(&after, batch);
+        self.cells.replace_total(row, before.total, after.total, batch);
+        if (before.has_lifecycle || after.has_lifecycle) && self.has_rules_for(row) {
+            // The time makes the key unique, so the worker cannot delete an unread change.
+            let (stem, time) = (key_stem(row.table, &row.sort), context.now().0.to_be_bytes());
+            let key = [CHANGED_KEYS, &row.routing, stem, &[0], &time].concat();
+            batch.put(Family::Local, key, Bytes::new());
+        }
     }
 
     /// Returns whether a lifecycle rule may select `row`.

@@ -16,8 +16,8 @@ use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Crc32c, encode_message};
 use quorate_base::ring::Layout;
-use quorate_base::types::{Key, Medium};
-use quorate_blob::{BlobWriteParams, BlobWriter, ExtentRef};
+use quorate_base::types::{Key, Medium, boxed_future};
+use quorate_blob::{BlobWriteParams, BlobWriter, CHUNK_BYTES, ExtentRef};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageClass;
 
@@ -146,13 +146,13 @@ impl Catalog {
         let declared_length =
             body.length().and_then(|length| usize::try_from(length).ok()).unwrap_or(0);
         if declared_length > attached_max {
-            return self.stream_body(params, Vec::new(), body, encryption).await;
+            return boxed_future(|| self.stream_body(params, Vec::new(), body, encryption)).await;
         }
         let mut buffer = BodyBuffer::default();
         while let Some(piece) = body.next().await? {
             if buffer.len() + piece.len() > attached_max {
                 let buffered = vec![buffer.whole(), piece];
-                return self.stream_body(params, buffered, body, encryption).await;
+                return boxed_future(|| self.stream_body(params, buffered, body, encryption)).await;
             }
             buffer.push(piece, declared_length);
         }
@@ -166,7 +166,7 @@ impl Catalog {
             let location = BodyLocation::Inline { crc: Crc32c::of(&data), length };
             return body_cipher.stored((location, data), size as u64, verified);
         }
-        let extent = self.blobs.put_small(params, data).await?;
+        let extent = boxed_future(|| self.blobs.put_small(params, data)).await?;
         let location = BodyLocation::Extents(vec![extent]);
         body_cipher.stored((location, Bytes::new()), size as u64, verified)
     }
@@ -218,6 +218,9 @@ impl Catalog {
     ) -> Result<StoredBody, CatalogError> {
         let body_cipher = self.body_cipher(encryption)?;
         let mut encryptor = body_cipher.0.as_ref().map(|(_, key)| key.encryptor()).transpose()?;
+        if encryptor.is_none() && buffered.is_empty() {
+            body.prefer_chunks_of(CHUNK_BYTES);
+        }
         let (mut size, mut buffered) = (0u64, buffered.into_iter());
         loop {
             let next = match buffered.next() {

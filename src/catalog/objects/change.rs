@@ -14,7 +14,7 @@ use crate::row_keys::object_row;
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::probe;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, boxed_future};
 use quorate_cluster::tables::{Level, ReadDetail};
 use quorate_registry::BucketRecord;
 
@@ -32,19 +32,20 @@ impl Catalog {
         started_at: HybridTime,
     ) -> Result<PutReceipt, CatalogError> {
         if bucket.level != Level::Strong {
-            return self.read_then_write(bucket, key, &*update, started_at).await;
+            return boxed_future(|| self.read_then_write(bucket, key, &*update, started_at)).await;
         }
         if bucket.is_versioned() {
-            return self.add_version(bucket, key, update, started_at).await;
+            return boxed_future(|| self.add_version(bucket, key, update, started_at)).await;
         }
         match self.update_object_row(bucket, key, Arc::clone(&update), started_at).await {
             Err(CatalogError::BucketChanging) => {
-                let fresh = self.registry.refresh_bucket(bucket).await?;
+                let fresh = boxed_future(|| self.registry.refresh_bucket(bucket)).await?;
                 if fresh.level != Level::Strong {
                     return Err(CatalogError::BucketChanging);
                 }
                 if fresh.is_versioned() {
-                    return self.add_version(&fresh, key, update, started_at).await;
+                    return boxed_future(|| self.add_version(&fresh, key, update, started_at))
+                        .await;
                 }
                 self.update_object_row(&fresh, key, update, started_at).await
             }
@@ -71,7 +72,7 @@ impl Catalog {
     ) -> Result<PutReceipt, CatalogError> {
         let site = self.coordinator.context();
         if bucket.level != Level::Strong {
-            return self.read_then_write(bucket, key, &*update, started_at).await;
+            return boxed_future(|| self.read_then_write(bucket, key, &*update, started_at)).await;
         }
         if bucket.is_versioned() {
             return Err(CatalogError::BucketChanging);

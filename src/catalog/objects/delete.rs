@@ -10,7 +10,7 @@ use crate::object_record::RecordUpdate;
 use crate::rows::{ObjectRow, VersionId};
 use crate::service::Catalog;
 use crate::versions::{DeletionRequest, DeletionResult};
-use quorate_base::types::Key;
+use quorate_base::types::{Key, boxed_future};
 use quorate_cluster::tables::{Level, ServiceLevel};
 use quorate_registry::BucketRecord;
 
@@ -40,10 +40,11 @@ impl Catalog {
             && bucket.level == Level::Strong
             && !bucket.is_versioned()
         {
-            match self.delete_only_version(bucket, key, &deletion.condition).await {
+            match boxed_future(|| self.delete_only_version(bucket, key, &deletion.condition)).await
+            {
                 // The bucket has become versioned, so delete its `null` version.
                 Err(CatalogError::BucketChanging) => {
-                    fresh = self.registry.refresh_bucket(bucket).await?;
+                    fresh = boxed_future(|| self.registry.refresh_bucket(bucket)).await?;
                     bucket = &fresh;
                 }
                 deleted => return deleted,
@@ -58,10 +59,10 @@ impl Catalog {
             // This node may not know yet that versioning is enabled, so a strong bucket always
             // checks the record.
             Some(version @ VersionId::Named(_)) => {
-                self.remove_version(bucket, key, version, deletion).await
+                boxed_future(|| self.remove_version(bucket, key, version, deletion)).await
             }
             Some(version) if bucket.is_versioned() => {
-                self.remove_version(bucket, key, version, deletion).await
+                boxed_future(|| self.remove_version(bucket, key, version, deletion)).await
             }
             _ => self.delete_current(bucket, key, deletion.condition).await,
         }

@@ -6,6 +6,8 @@ mod body_swap;
 mod change;
 mod codes;
 mod delete;
+#[cfg(test)]
+mod future_size_tests;
 mod get;
 mod history;
 mod import;

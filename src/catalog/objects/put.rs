@@ -20,7 +20,7 @@ use crate::site_access::check_client_write;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
 use quorate_base::env::probe;
-use quorate_base::types::{Key, UploadId};
+use quorate_base::types::{Key, UploadId, boxed_future};
 use quorate_cluster::tables::Level;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageAmount;
@@ -64,7 +64,7 @@ impl Catalog {
         let mut stored =
             self.store_body(params, body, object.encryption, SmallBodies::Store).await?;
         if let (Some(encryption), Some(original)) = (&mut stored.encryption, original) {
-            Box::pin(self.follow_rotation(bucket, &key, encryption, *original)).await;
+            boxed_future(|| self.follow_rotation(bucket, &key, encryption, *original)).await;
         }
         let size_reservation = match declared_length {
             Some(_) => None,
@@ -117,6 +117,17 @@ impl Catalog {
         if bucket.level != Level::Strong {
             return Err(CatalogError::Unconditional { level: bucket.level });
         }
+        boxed_future(|| self.evaluate_early(bucket, key, condition, upload)).await
+    }
+
+    /// Evaluates a condition against the current record of a strong bucket.
+    async fn evaluate_early(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        condition: &WriteCondition,
+        upload: Option<UploadId>,
+    ) -> Result<(), CatalogError> {
         if import_of(bucket).is_some() {
             Box::pin(self.prepare_condition(bucket, key, condition)).await?;
         }
@@ -148,7 +159,7 @@ impl Catalog {
     ) -> Result<PutReceipt, CatalogError> {
         let is_always = condition.is_always();
         if is_always && allows_blind_writes(bucket) {
-            match self.overwrite_object_row(bucket, key, &new, started_at).await {
+            match boxed_future(|| self.overwrite_object_row(bucket, key, &new, started_at)).await {
                 // The bucket has changed and nothing was written, so update the record below.
                 Err(CatalogError::BucketChanging) if self.now_forbids_blind_writes(bucket) => {}
                 written => return written,
@@ -157,7 +168,8 @@ impl Catalog {
         let update = move |current: Option<&ObjectRow>, _: &Bytes| {
             condition.evaluate(current).map(|()| new.clone())
         };
-        let written = self.update_object(bucket, key, Arc::new(update), started_at).await;
+        let written =
+            boxed_future(|| self.update_object(bucket, key, Arc::new(update), started_at)).await;
         if is_always { written.map_err(CatalogError::without_condition) } else { written }
     }
 

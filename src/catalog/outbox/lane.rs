@@ -21,16 +21,16 @@ use crate::rows::ObjectRow;
 use crate::service::Catalog;
 use quorate_base::env::{Clock, Monotonic, log};
 use quorate_base::types::{ExponentialBackoff, Key};
-use quorate_blob::ObjectName;
 use quorate_cluster::tables::RowKey;
 use quorate_registry::BucketRecord;
 use quorate_store::KeyRange;
 
+use super::acknowledgements::{Acknowledgement, AcknowledgementQueue, BATCH_KEYS};
 use super::census::{Responsibility, is_overdue};
 use super::delivery::Delivery;
 use super::drain::{DrainError, KeyDrain, object_of};
 
-/// The maximum number of keys that a lane processes concurrently.
+/// The maximum number of keys whose changes a lane delivers concurrently.
 const CONCURRENT_KEYS: usize = 32;
 /// The number of those keys that a sweep may use, so that failing keys cannot block fresh ones.
 const SWEEP_KEYS: usize = 24;
@@ -40,10 +40,14 @@ const SWEEP_PAGE_ROWS: usize = 512;
 const QUEUED_MAX: usize = 4096;
 /// The delay before a fresh row is read. An earlier read could interrupt the writer's Paxos round.
 const SETTLE_DELAY: Duration = Duration::from_millis(15);
+/// The shortest interval at which a lane takes fresh rows from its mailbox. The rows of one interval
+/// are read together, and do not wake the lane. An idle lane takes a row immediately.
+const MAIL_INTERVAL: Duration = Duration::from_millis(25);
 /// The number of times that a fresh row is read again while its write is not decided.
 const SETTLE_ATTEMPTS: u8 = 8;
-/// The delay before an acknowledgement, so that one Paxos round covers consecutive writes of a key.
-const ACKNOWLEDGEMENT_DELAY: Duration = Duration::from_millis(200);
+/// The maximum number of acknowledgements in flight. They do not count as keys, because a batch
+/// must start at once.
+const CONCURRENT_ACKNOWLEDGEMENTS: usize = 2 * BATCH_KEYS;
 /// The number of consecutive failures after which the lane pauses.
 const FAILURES_PER_PAUSE: u32 = 32;
 /// The lengths of consecutive pauses after failures.
@@ -113,13 +117,15 @@ pub(super) struct LaneParts {
 pub(super) struct Lane {
     parts: LaneParts,
     clock: Arc<dyn Clock>,
+    /// The time until which the lane ignores its mailbox, if it has recently taken fresh rows.
+    next_mail: Option<Monotonic>,
     /// Fresh rows, with the time at which they may be read.
     settling: VecDeque<(Monotonic, Job)>,
     /// The rows of the current sweep, and the part of the index that it has not read yet.
     swept: VecDeque<Job>,
     unswept: Option<KeyRange>,
-    /// Delayed acknowledgements: their time, their object and their sequencer.
-    acknowledgements: VecDeque<(Monotonic, ObjectName, u64)>,
+    acknowledgements: AcknowledgementQueue,
+    /// The acknowledgements in flight, and one drain for each key in `busy`.
     running: FuturesUnordered<BoxFuture<'static, Finished>>,
     /// The keys that are being drained, with the rows of each that arrived in the meantime.
     busy: BTreeMap<Bytes, Vec<Job>>,
@@ -136,10 +142,11 @@ impl Lane {
             paused_until: clock.monotonic(),
             parts,
             clock,
+            next_mail: None,
             settling: VecDeque::new(),
             swept: VecDeque::new(),
             unswept: None,
-            acknowledgements: VecDeque::new(),
+            acknowledgements: AcknowledgementQueue::default(),
             running: FuturesUnordered::new(),
             busy: BTreeMap::new(),
             progress: Progress::default(),
@@ -158,19 +165,28 @@ impl Lane {
             if let Some(finished) = lane.wait().await {
                 lane.finish(finished);
             }
+            // The tasks of a batch finish together, and one pass of the loop serves them all.
+            while let Some(Some(finished)) = lane.running.next().now_or_never() {
+                lane.finish(finished);
+            }
         }
     }
 
     /// Forgets the queued rows of a lane that cannot deliver now. A later sweep finds them again.
     fn discard_work(&mut self) {
         self.parts.mailbox.inbox.lock().fresh.clear();
+        self.next_mail = None;
         self.settling.clear();
         self.swept.clear();
-        self.acknowledgements.clear();
+        self.acknowledgements = AcknowledgementQueue::default();
         self.unswept = None;
     }
 
     fn take_mail(&mut self, responsibility: &mut Responsibility) {
+        let now = self.clock.monotonic();
+        if self.next_mail.is_some_and(|time| now < time) {
+            return;
+        }
         let is_sweeping = self.unswept.is_some() || !self.swept.is_empty();
         let mut inbox = self.parts.mailbox.inbox.lock();
         let fresh = std::mem::take(&mut inbox.fresh);
@@ -179,16 +195,17 @@ impl Lane {
             self.unswept = std::mem::take(&mut inbox.needs_sweep).then(|| self.parts.id.range());
         }
         drop(inbox);
+        self.next_mail = (!fresh.is_empty()).then_some(now + MAIL_INTERVAL);
         for FreshRow { row, sequencer } in fresh {
             if responsibility.is_mine(&row) {
-                self.settle(Job { expected: sequencer, ..Job::of(row) });
+                self.settle(Job { expected: sequencer, ..Job::of(row) }, now);
             }
         }
     }
 
-    fn settle(&mut self, job: Job) {
+    fn settle(&mut self, job: Job, now: Monotonic) {
         if self.settling.len() < QUEUED_MAX {
-            self.settling.push_back((self.clock.monotonic() + SETTLE_DELAY, job));
+            self.settling.push_back((now + SETTLE_DELAY, job));
         }
     }
 
@@ -208,19 +225,29 @@ impl Lane {
         }
     }
 
+    /// Returns whether a full batch of acknowledgements can start.
+    fn can_acknowledge(&self) -> bool {
+        self.running.len() - self.busy.len() + BATCH_KEYS <= CONCURRENT_ACKNOWLEDGEMENTS
+    }
+
+    /// Returns whether another key can be drained. Deliveries wait for due acknowledgements, because
+    /// the lane would otherwise forget its progress and send duplicates.
+    fn can_drain(&self, now: Monotonic) -> bool {
+        self.busy.len() < CONCURRENT_KEYS
+            && self.acknowledgements.next_due().is_none_or(|due| now < due)
+    }
+
     fn start_tasks(&mut self, bucket: &Arc<BucketRecord>) {
         let now = self.clock.monotonic();
-        let is_paused = now < self.paused_until;
-        while self.running.len() < CONCURRENT_KEYS {
-            if self.acknowledgements.front().is_some_and(|(time, ..)| *time <= now) {
-                let next = self.acknowledgements.pop_front();
-                next.into_iter().for_each(|(_, object, through)| self.acknowledge(object, through));
-                continue;
-            }
+        while self.can_acknowledge()
+            && let Some(batch) = self.acknowledgements.pop_due(now)
+        {
+            batch.into_iter().for_each(|acknowledgement| self.acknowledge(acknowledgement));
+        }
+        while self.paused_until <= now && self.can_drain(now) {
             let job = match self.settling.front() {
-                _ if is_paused => None,
                 Some((time, _)) if *time <= now => self.settling.pop_front().map(|(_, job)| job),
-                _ if self.running.len() < SWEEP_KEYS => self.swept.pop_front(),
+                _ if self.busy.len() < SWEEP_KEYS => self.swept.pop_front(),
                 _ => None,
             };
             let Some(job) = job else { return };
@@ -228,7 +255,7 @@ impl Lane {
         }
     }
 
-    fn acknowledge(&mut self, object: ObjectName, through: u64) {
+    fn acknowledge(&mut self, Acknowledgement { object, through }: Acknowledgement) {
         // A later acknowledgement of the same key covers this one.
         if self.progress.of(&object.sort) > through {
             return;
@@ -282,21 +309,29 @@ impl Lane {
 
     /// Returns the time at which queued work can start, if the lane has capacity for it.
     fn next_start(&self) -> Option<Monotonic> {
+        let can_drain = self.can_drain(self.clock.monotonic());
         let can_sweep =
-            self.running.len() < SWEEP_KEYS && (self.unswept.is_some() || !self.swept.is_empty());
+            self.busy.len() < SWEEP_KEYS && (self.unswept.is_some() || !self.swept.is_empty());
         let times = [
-            self.acknowledgements.front().map(|(time, ..)| *time),
-            self.settling.front().map(|(time, _)| self.paused_until.max(*time)),
-            can_sweep.then_some(self.paused_until),
+            self.next_mail,
+            self.acknowledgements.next_due().filter(|_| self.can_acknowledge()),
+            self.settling
+                .front()
+                .filter(|_| can_drain)
+                .map(|(time, _)| self.paused_until.max(*time)),
+            (can_drain && can_sweep).then_some(self.paused_until),
         ];
-        times.into_iter().flatten().min().filter(|_| self.running.len() < CONCURRENT_KEYS)
+        times.into_iter().flatten().min()
     }
 
     /// Waits for a task to finish, for mail, or for the time at which queued work can start.
     async fn wait(&mut self) -> Option<Finished> {
         let timer =
             self.next_start().map_or_else(|| pending().boxed(), |it| self.clock.sleep_until(it));
-        let mail = pin!(self.parts.mailbox.wake.notified());
+        let mail = pin!(match self.next_mail {
+            None => Either::Left(self.parts.mailbox.wake.notified()),
+            Some(_) => Either::Right(pending()),
+        });
         let running = &mut self.running;
         let finished = pin!(async {
             match running.next().await {
@@ -316,13 +351,13 @@ impl Lane {
         let KeyDrain { object, delivered, needs_acknowledgement, observed, made_progress, .. } =
             *drain;
         for waiting in self.busy.remove(&object.sort).unwrap_or_default() {
-            self.settle(waiting);
+            self.settle(waiting, now);
         }
         if delivered > 0 {
             self.progress.record(object.sort.clone(), delivered, now);
         }
-        if needs_acknowledgement && self.acknowledgements.len() < QUEUED_MAX {
-            self.acknowledgements.push_back((now + ACKNOWLEDGEMENT_DELAY, object, delivered));
+        if needs_acknowledgement {
+            self.acknowledgements.push(Acknowledgement { object, through: delivered }, now);
         }
         if made_progress {
             (self.consecutive_failures, self.paused_until) = (0, now);
@@ -330,7 +365,7 @@ impl Lane {
         }
         match result {
             Ok(()) if observed < job.expected && job.attempts < SETTLE_ATTEMPTS => {
-                self.settle(Job { attempts: job.attempts + 1, ..job });
+                self.settle(Job { attempts: job.attempts + 1, ..job }, now);
             }
             Ok(()) => {}
             Err(error) => self.record_failure(&error, now),

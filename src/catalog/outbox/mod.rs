@@ -22,6 +22,7 @@
 //! - *This node does not know a new subscription yet.* The lane waits until it knows the bucket
 //!   epoch that introduced the subscription.
 
+mod acknowledgements;
 mod backfill;
 mod census;
 mod delivery;

@@ -9,7 +9,7 @@ use crate::error::CatalogError;
 use crate::object_keys::{cluster_key, require_encryption_support};
 use quorate_base::cipher::{CannotDecrypt, Salt};
 use quorate_base::codec::Crc32c;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, boxed_future};
 use quorate_registry::{BucketRecord, KeyName, NamedKey};
 
 use super::handle::{KeyInBucket, KvStore};
@@ -28,7 +28,7 @@ impl KvStore<'_> {
             return Ok(None);
         }
         require_encryption_support(self.coordinator)?;
-        Ok(Some(Box::pin(self.registry.usual_key()).await?))
+        Ok(Some(boxed_future(|| self.registry.usual_key()).await?))
     }
 
     /// Converts a value to its stored form. Every call uses a new salt.

@@ -18,7 +18,7 @@ use crate::service::Catalog;
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::{UnixMillis, probe};
-use quorate_base::types::Key;
+use quorate_base::types::{Key, boxed_future};
 use quorate_cluster::tables::{
     ChangeOutcome, Level, NewRow, OperationKind, Outcome, PaxosOperation, PaxosReceipt, ReadDetail,
     ReplicationError, Resolution, ServiceLevel, era_of,
@@ -149,7 +149,7 @@ impl KvStore<'_> {
             receipt.record.as_ref().map(|record| decode_format(record)).transpose()?;
         let now = self.now();
         if has_expired(current.as_ref(), now) {
-            current = match Box::pin(self.delete_if_expired(name, now)).await? {
+            current = match boxed_future(|| self.delete_if_expired(name, now)).await? {
                 RoundResult::Written((row, _)) | RoundResult::Refused((), row) => row,
             };
         }
@@ -193,8 +193,10 @@ impl KvStore<'_> {
         let is_blind =
             write.base == KvBase::Anything && write.conditions == KvConditions::default();
         let (row, served) = match new {
-            NewValue::Fixed(value) if is_blind => self.overwrite_register(name, value).await?,
-            new => self.write_conditionally(name, write, new).await?,
+            NewValue::Fixed(value) if is_blind => {
+                boxed_future(|| self.overwrite_register(name, value)).await?
+            }
+            new => boxed_future(|| self.write_conditionally(name, write, new)).await?,
         };
         let record = row.map_or(KeyRecord::Missing, KeyRecord::Register);
         Ok(self.written_state(name, &record, served)?)
@@ -217,7 +219,7 @@ impl KvStore<'_> {
             return Err(why);
         }
         // The rejection reveals the expiry, so it must wait until that value is replaced.
-        match Box::pin(self.delete_if_expired(name, now)).await {
+        match boxed_future(|| self.delete_if_expired(name, now)).await {
             Ok(RoundResult::Written(_)) => Err(why),
             Ok(RoundResult::Refused((), row))
                 if row.as_ref().is_none_or(|it| it.value.is_none()) =>
@@ -266,7 +268,7 @@ impl KvStore<'_> {
                 }
                 Ok(_) => return Err(ReplicationError::Contested.into()),
                 Err(ReplicationError::StaleBucket) if fresh.is_none() => {
-                    fresh = Some(Box::pin(self.current_bucket(bucket)).await?);
+                    fresh = Some(boxed_future(|| self.current_bucket(bucket)).await?);
                 }
                 Err(error) => return Err(slow_down_if_preempted(error)),
             }
@@ -309,7 +311,7 @@ impl KvStore<'_> {
                     return Ok(RoundResult::Refused(why, standing));
                 }
                 Err(ReplicationError::StaleBucket) if fresh.is_none() => {
-                    fresh = Some(Box::pin(self.current_bucket(bucket)).await?);
+                    fresh = Some(boxed_future(|| self.current_bucket(bucket)).await?);
                 }
                 // The dispatcher's acknowledgements must not fail a client's write.
                 Err(ReplicationError::Overtaken)

@@ -11,7 +11,7 @@ use crate::quota_ledger::QuotaReservation;
 use crate::site_access::check_client_write;
 use quorate_base::causality::CausalContext;
 use quorate_base::env::UnixMillis;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, boxed_future};
 use quorate_cluster::tables::Level;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{KvMode, StorageAmount};
@@ -200,12 +200,14 @@ impl KvStore<'_> {
             && (!bucket.settings.quota.is_none()
                 || self.registry.quota_of(&bucket.owner).is_some());
         let reservation = match is_limited {
-            true => Box::pin(self.reserve_growth(bucket, key, &write)).await?,
+            true => boxed_future(|| self.reserve_growth(bucket, key, &write)).await?,
             false => None,
         };
         let state = match bucket.settings.kv {
             KvMode::Strong => self.write_register((bucket, key), write, attributes).await?,
-            KvMode::Siblings => self.write_siblings((bucket, key), write, attributes).await?,
+            KvMode::Siblings => {
+                boxed_future(|| self.write_siblings((bucket, key), write, attributes)).await?
+            }
         };
         if let Some(reservation) = reservation {
             reservation.done();

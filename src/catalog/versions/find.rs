@@ -16,7 +16,7 @@ use crate::rows::{
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
-use quorate_base::types::{Key, UploadId};
+use quorate_base::types::{Key, UploadId, boxed_future};
 use quorate_cluster::tables::{ReadDetail, ServiceLevel};
 use quorate_registry::BucketRecord;
 
@@ -94,10 +94,12 @@ impl Catalog {
         let mut import =
             import_of(bucket).filter(|_| requested.is_none_or(|id| id == VersionId::Null));
         for _ in 0..LOOKUPS_MAX {
-            let read = self.read::<ObjectRow>(&row, ReplicationParams::of(bucket), want).await?;
+            let read =
+                boxed_future(|| self.read::<ObjectRow>(&row, ReplicationParams::of(bucket), want))
+                    .await?;
             if import.take().is_some_and(|import| is_vacant(read.row.as_ref(), import.id)) {
                 let seen = (read.row.map_or(0, |row| row.bucket_epoch), read.served);
-                match Box::pin(self.find_in_origin(bucket, key, want, seen)).await? {
+                match boxed_future(|| self.find_in_origin(bucket, key, want, seen)).await? {
                     OriginLookup::Absent => return Err(not_found()),
                     OriginLookup::Found(found) => return Ok(*found),
                     OriginLookup::Outdated => continue,
@@ -111,13 +113,14 @@ impl Catalog {
             let stored = if is_current && version_state.location == VersionLocation::ObjectRecord {
                 VersionContents::of(&current, &version_state, read.inline)
             } else {
-                let stored = self.read_version_row(bucket, &version_row(bucket, key, name)).await?;
+                let row = version_row(bucket, key, name);
+                let stored = boxed_future(|| self.read_version_row(bucket, &row)).await?;
                 match stored.filter(|stored| version_state.is_valid_row(name, stored)) {
                     Some(stored) => stored,
                     // The version was deleted, but the object record still points to it. Finish the
                     // deletion before any client observes it.
                     None if is_current => {
-                        self.finish_current_deletion(bucket, key).await?;
+                        boxed_future(|| self.finish_current_deletion(bucket, key)).await?;
                         continue;
                     }
                     None => return Err(not_found()),

@@ -115,6 +115,7 @@ pub(super) struct LoadGenerator {
     prefix: String,
     keys: Option<u64>,
     reads: u8,
+    uses_keys_once: bool,
     next: AtomicU64,
     progress: Progress,
 }
@@ -135,6 +136,8 @@ impl LoadGenerator {
             prefix: args.prefix.clone(),
             keys: args.keys.or(bounded.then_some(DEFAULT_KEYS)),
             reads: args.reads,
+            uses_keys_once: args.once
+                || matches!(args.operation, Operation::Create | Operation::Delete),
             next: AtomicU64::new(0),
             progress: Progress::default(),
         }
@@ -271,27 +274,26 @@ impl LoadGenerator {
         }
     }
 
-    /// Picks the next operation and key index. Returns `None` once every key has been created or
-    /// deleted.
+    /// Picks the next operation and key index. Returns `None` if no key is left.
     fn choose(&self, worker: u64, random: u64) -> Option<(Operation, u64)> {
         let keys = self.keys.unwrap_or(u64::MAX);
         let next_index = || self.next.fetch_add(1, Ordering::Relaxed);
-        match self.operation {
+        let index = match self.operation {
+            _ if self.uses_keys_once => Some(next_index()).filter(|it| *it < keys)?,
             // Each worker has its own keys, so that no swap fails because of another worker.
             Operation::Replace if self.api == Api::Kv => {
-                let own = random % (keys / self.concurrency).max(1);
-                Some((self.operation, worker + own * self.concurrency))
+                worker + random % (keys / self.concurrency).max(1) * self.concurrency
             }
-            Operation::Put | Operation::Replace => Some((self.operation, next_index() % keys)),
-            Operation::Create | Operation::Delete => {
-                Some((self.operation, next_index())).filter(|(_, at)| *at < keys)
-            }
-            Operation::Mixed if random >> 32 & 0xffff >= u64::from(self.reads) * 0x1_0000 / 100 => {
-                Some((Operation::Put, random % keys))
-            }
-            Operation::Mixed | Operation::Get => Some((Operation::Get, random % keys)),
-            Operation::List => Some((Operation::List, 0)),
-        }
+            Operation::Put | Operation::Replace => next_index() % keys,
+            _ => random % keys,
+        };
+        let is_read = random >> 32 & 0xffff < u64::from(self.reads) * 0x1_0000 / 100;
+        let operation = match self.operation {
+            Operation::Mixed if is_read => Operation::Get,
+            Operation::Mixed => Operation::Put,
+            other => other,
+        };
+        Some((operation, index))
     }
 
     async fn perform(&self, operation: Operation, index: u64) -> Result<Transferred, Failure> {

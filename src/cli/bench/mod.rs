@@ -89,6 +89,10 @@ pub(super) struct BenchArgs {
     /// them in place
     #[arg(long)]
     skip_fill: bool,
+    /// Send one request for each key, in order, and stop after the last key or the duration; with
+    /// the get workload, this measures first reads
+    #[arg(long)]
+    once: bool,
     /// Process ID of a local server; its CPU time and memory are reported, summed over all given
     /// processes
     #[arg(long = "pid", value_name = "PID", num_args = 1..)]

@@ -106,12 +106,16 @@ struct TestCli {
     bench: BenchArgs,
 }
 
-/// Runs the workload briefly and returns its JSON report and exit status.
+/// Runs the workload once for each key, and returns its JSON report and exit status.
 async fn bench(server: &Server, operation: &str) -> (Value, Exit) {
+    bench_with(server, &format!("{operation} --once --duration 60s")).await
+}
+
+async fn bench_with(server: &Server, arguments: &str) -> (Value, Exit) {
     let url = format!("http://{}", server.address());
     let line = format!(
-        "bench {operation} --endpoint {url} --bucket b --size 5000B --keys 20 --concurrency 4 \
-         --duration 500ms --access-key-id id --secret-access-key s"
+        "bench {arguments} --endpoint {url} --bucket b --size 5000B --keys 20 --concurrency 4 \
+         --access-key-id id --secret-access-key s"
     );
     let args = TestCli::parse_from(line.split_whitespace()).bench;
     let report = run(args, OutputFormat::Json).await.unwrap();
@@ -128,16 +132,30 @@ async fn every_operation_is_measured() {
         let measured = &report["measured"][0];
         assert_eq!(exit, Exit::Ok, "{report}");
         assert_eq!(measured["operation"], operation);
-        assert!(measured["operations"].as_u64().unwrap() >= 20, "{report}");
+        assert_eq!(measured["operations"], 20, "{report}");
         assert!(measured["latency_ms"]["p99"].as_f64().unwrap() > 0.0);
         assert_eq!(report["errors"], serde_json::json!({}));
     }
 }
 
 #[tokio::test]
+async fn keys_are_reused_until_the_duration_ends() {
+    let (server, objects) = start_mock_bucket(MockBehavior::Correct).await;
+
+    for operation in ["get", "put"] {
+        let (report, _) = bench_with(&server, &format!("{operation} --duration 300ms")).await;
+
+        assert!(report["seconds"].as_f64().unwrap() >= 0.3, "{report}");
+        assert_eq!(report["errors"], serde_json::json!({}));
+    }
+    // The bucket itself has an entry too.
+    assert_eq!(objects.lock().len(), 21);
+}
+
+#[tokio::test]
 async fn conditions_are_sent() {
     let (server, objects) = start_mock_bucket(MockBehavior::Correct).await;
-    // The `get` workload first writes all keys, regardless of the duration.
+    // The `get` workload first writes all keys.
     bench(&server, "get").await;
 
     let (again, _) = bench(&server, "create").await;
@@ -146,7 +164,7 @@ async fn conditions_are_sent() {
 
     for report in [again, replaced] {
         assert_eq!(report["measured"], serde_json::json!([]), "{report}");
-        assert!(report["errors"]["412"].as_u64().unwrap() >= 4, "{report}");
+        assert_eq!(report["errors"]["412"], 20, "{report}");
     }
 }
 
@@ -165,7 +183,7 @@ async fn a_mixed_load_reads_and_writes() {
 async fn delete_workload_stops_after_the_last_key() {
     let (server, objects) = start_mock_bucket(MockBehavior::Correct).await;
 
-    bench(&server, "delete").await;
+    bench_with(&server, "delete --duration 60s").await;
 
     // Only the entry of the bucket itself remains.
     assert_eq!(objects.lock().len(), 1);

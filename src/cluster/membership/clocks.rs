@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 
 use quorate_base::env::{Clock, Monotonic, UnixMillis};
 use quorate_base::types::NodeId;
@@ -54,7 +54,7 @@ impl ClockReading {
 /// The latest reading of each peer's wall clock.
 #[derive(Default)]
 pub struct PeerClocks {
-    readings: Mutex<BTreeMap<NodeId, ClockReading>>,
+    readings: RwLock<BTreeMap<NodeId, ClockReading>>,
 }
 
 /// Returns how far a peer's clock is ahead, in milliseconds. The peer reported `peer_time` in
@@ -69,7 +69,7 @@ impl PeerClocks {
     /// Records that the clock of `peer` was `ahead_ms` milliseconds ahead at monotonic time `now`
     /// and local wall time `wall`.
     pub fn note(&self, peer: NodeId, ahead_ms: i64, (wall, now): (UnixMillis, Monotonic)) {
-        let mut readings = self.readings.lock();
+        let mut readings = self.readings.write();
         readings.retain(|_, reading| now.since(reading.taken_at) <= READING_AGE_MAX);
         readings.insert(peer, ClockReading { ahead_ms, taken_at: now, wall });
     }
@@ -78,7 +78,7 @@ impl PeerClocks {
     /// enough here, because either of the two clocks could be the wrong one.
     #[must_use]
     pub fn time_of_day(&self, wall: UnixMillis, now: Monotonic) -> UnixMillis {
-        let readings = self.readings.lock();
+        let readings = self.readings.read();
         let fresh = readings.values().filter(|r| now.since(r.taken_at) <= READING_AGE_MAX);
         let ahead = |reading: &ClockReading| reading.peer_time(now) - i128::from(wall.0);
         let ahead = median_offset(fresh.map(ahead).collect()).unwrap_or(0).min(0);
@@ -89,9 +89,14 @@ impl PeerClocks {
     /// returns the local time `wall`.
     #[must_use]
     pub fn agreed(&self, wall: UnixMillis, now: Monotonic) -> UnixMillis {
-        let readings = self.readings.lock();
+        let readings = self.readings.read();
         let fresh = readings.values().filter(|r| now.since(r.taken_at) <= READING_AGE_MAX);
-        let ahead: Vec<i128> = fresh.map(|r| r.peer_time(now) - i128::from(wall.0)).collect();
+        let ahead = fresh.map(|r| r.peer_time(now) - i128::from(wall.0));
+        // Every request calls this method, so the usual case neither allocates nor sorts.
+        if ahead.clone().all(|ahead| ahead.unsigned_abs() <= CLOCK_OFFSET_MAX.as_millis()) {
+            return wall;
+        }
+        let ahead: Vec<i128> = ahead.collect();
         let has_enough_peers = ahead.len() >= PEERS_MIN;
         match median_offset(ahead)
             .filter(|ahead| has_enough_peers && ahead.unsigned_abs() > CLOCK_OFFSET_MAX.as_millis())
@@ -104,14 +109,14 @@ impl PeerClocks {
     /// Returns whether there is a recent reading of any peer's clock.
     #[must_use]
     pub fn is_heard(&self, now: Monotonic) -> bool {
-        self.readings.lock().values().any(|r| now.since(r.taken_at) <= READING_AGE_MAX)
+        self.readings.read().values().any(|r| now.since(r.taken_at) <= READING_AGE_MAX)
     }
 
     /// Returns how far the clock of `peer` is ahead in milliseconds, or `None` without a recent
     /// reading.
     #[must_use]
     pub fn ahead(&self, peer: NodeId, now: Monotonic) -> Option<i64> {
-        let readings = self.readings.lock();
+        let readings = self.readings.read();
         let reading = readings.get(&peer)?;
         (now.since(reading.taken_at) <= READING_AGE_MAX).then_some(reading.ahead_ms)
     }
@@ -122,7 +127,7 @@ impl PeerClocks {
     #[must_use]
     pub fn median(&self, now: Monotonic) -> Option<(i64, usize)> {
         let offsets: Vec<i128> = {
-            let readings = self.readings.lock();
+            let readings = self.readings.read();
             let fresh = readings.values().filter(|r| now.since(r.taken_at) <= READING_AGE_MAX);
             fresh.map(|reading| reading.ahead_ms.into()).collect()
         };

@@ -14,8 +14,14 @@ use parking_lot::Mutex;
 pub struct PermitPool<K> {
     per_caller_max: AtomicUsize,
     total_max: AtomicUsize,
-    /// Units in use by caller. A caller that holds no permit has no entry.
-    in_use: Mutex<BTreeMap<K, usize>>,
+    in_use: Mutex<Usage<K>>,
+}
+
+/// The units that are in use.
+struct Usage<K> {
+    /// Units by caller. A caller that holds no permit has no entry.
+    by_caller: BTreeMap<K, usize>,
+    total: usize,
 }
 
 /// A reservation of units in a [`PermitPool`]. Dropping the permit releases them.
@@ -41,7 +47,8 @@ impl<K: Ord + Clone> PermitPool<K> {
     /// `total_max` units in total.
     pub fn new(per_caller_max: usize, total_max: usize) -> Arc<Self> {
         let (per_caller_max, total_max) = (per_caller_max.into(), total_max.into());
-        Arc::new(Self { per_caller_max, total_max, in_use: Mutex::default() })
+        let in_use = Mutex::new(Usage { by_caller: BTreeMap::new(), total: 0 });
+        Arc::new(Self { per_caller_max, total_max, in_use })
     }
 
     /// Changes both limits. Existing permits stay valid, and count against the new limits.
@@ -59,25 +66,27 @@ impl<K: Ord + Clone> PermitPool<K> {
         caller: K,
         units: usize,
     ) -> Result<Permit<K>, PoolExhausted> {
-        let mut in_use = self.in_use.lock();
-        let caller_usage = in_use.get(&caller).copied().unwrap_or_default();
-        let total_usage: usize = in_use.values().sum();
+        let Usage { by_caller, total } = &mut *self.in_use.lock();
+        let (caller_usage, total_usage) =
+            (by_caller.get(&caller).copied().unwrap_or_default(), *total);
         let is_caller_limit = caller_usage + units > self.per_caller_max.load(Ordering::Relaxed);
         if is_caller_limit || total_usage + units > self.total_max.load(Ordering::Relaxed) {
             return Err(PoolExhausted { caller_usage, total_usage, is_caller_limit });
         }
-        in_use.insert(caller.clone(), caller_usage + units);
+        by_caller.insert(caller.clone(), caller_usage + units);
+        *total += units;
         Ok(Permit { pool: Arc::clone(self), caller, units })
     }
 }
 
 impl<K: Ord> Drop for Permit<K> {
     fn drop(&mut self) {
-        let mut in_use = self.pool.in_use.lock();
-        if let Some(usage) = in_use.get_mut(&self.caller) {
+        let Usage { by_caller, total } = &mut *self.pool.in_use.lock();
+        *total = total.saturating_sub(self.units);
+        if let Some(usage) = by_caller.get_mut(&self.caller) {
             *usage = usage.saturating_sub(self.units);
             if *usage == 0 {
-                in_use.remove(&self.caller);
+                by_caller.remove(&self.caller);
             }
         }
     }
@@ -107,8 +116,9 @@ mod tests {
         let second = pool.try_acquire("a", 1).unwrap();
 
         drop(first);
-        assert_eq!(pool.in_use.lock().get("a"), Some(&1));
+        assert_eq!(pool.in_use.lock().by_caller.get("a"), Some(&1));
+        assert!(pool.try_acquire("b", 3).is_ok());
         drop(second);
-        assert!(pool.in_use.lock().is_empty());
+        assert!(pool.in_use.lock().by_caller.is_empty());
     }
 }

@@ -169,11 +169,18 @@ mod tests {
 
     #[test]
     fn a_connection_uses_the_bulk_runtime_only_during_a_large_body() {
-        let requests = [[LARGE - 1, LARGE - 1], [LARGE, 2], [0, LARGE], [1, 2], [0, IMMEDIATE]];
+        let requests = [
+            [LARGE - 1, LARGE - 1],
+            [LARGE, 2],
+            [0, LARGE],
+            [8 * LARGE, 2],
+            [1, 2],
+            [0, IMMEDIATE],
+        ];
         for version in [http::Version::HTTP_11, http::Version::HTTP_2] {
             assert_eq!(
                 runtimes_used(version, &requests),
-                ["ss", "Bs", "sB", "ss", "sB"],
+                ["ss", "Bs", "sB", "Bs", "ss", "sB"],
                 "{version:?}"
             );
         }

@@ -139,25 +139,24 @@ impl Connection {
     {
         let (seen, first_request) = watch::channel(false);
         let header_bytes_max = self.limits.header_bytes_max;
-        let requests = self.requests.clone();
         let responses =
             ResponseTracker::new(Arc::clone(&self.environment.clock), self.bulk_state.clone());
         let bulk_state = self.bulk_state.clone();
-        let tracker = responses.clone();
         let clock = Arc::clone(&self.environment.clock);
+        // Requests clone this one handle, because all cores share the reference counts of its parts.
+        let shared = Arc::new((service, self.requests.clone(), responses.clone(), clock));
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(caller);
             if let Some(version) = tls_version {
                 request.extensions_mut().insert(version);
             }
-            seen.send_replace(true);
+            seen.send_if_modified(|seen| !std::mem::replace(seen, true));
             let rejection = validate_headers(&request, header_bytes_max);
-            let slot_class = requests.class_of(&request);
             let upload = bulk_state.add(declared_body_length(&request));
             let (request, drain) = BodyDrain::wrap(request);
-            let (service, requests, tracker) = (service.clone(), requests.clone(), tracker.clone());
-            let clock = Arc::clone(&clock);
+            let shared = Arc::clone(&shared);
             async move {
+                let (service, requests, tracker, clock) = &*shared;
                 if upload.is_some() {
                     // Yield so that the connection moves to the runtime for large transfers (see
                     // `bulk`) before it reads the body.
@@ -168,9 +167,13 @@ impl Connection {
                         drop(request);
                         (error_response(status, reason), None)
                     }
-                    None => requests.admit(service(request), slot_class).await,
+                    None => {
+                        let slot_class = requests.class_of(&request);
+                        let response = pin!(service(request));
+                        requests.admit(response, slot_class).await
+                    }
                 };
-                drain.finish(&mut response, &*clock).await;
+                drain.finish(&mut response, &**clock).await;
                 Ok::<_, Infallible>(tracker.track(response, slot).await)
             }
         });

@@ -292,10 +292,11 @@ impl AcceptLoop {
             environment: self.environment.clone(),
             limits: self.listener.limits,
             requests: self.limits.requests.clone(),
-            stopping: self.stopping.clone(),
+            // Each poll of a token takes its locks, so connections must not share tokens.
+            stopping: self.stopping.child_token(),
             bulk_state: bulk_state.clone(),
         };
-        let (tls, abort) = (self.listener.tls.clone(), self.abort.clone());
+        let (tls, abort) = (self.listener.tls.clone(), self.abort.child_token());
         let tracked = self.open.token();
         let task = async move {
             OPEN_CONNECTIONS.with_label_values(&[name]).inc();

@@ -37,8 +37,8 @@ impl Proxies {
         move |mut request| {
             if let Some(caller) = request.extensions().get::<Caller>().copied() {
                 let client = proxies.client(caller, request.headers());
-                request.extensions_mut().insert(client);
                 if client != caller {
+                    request.extensions_mut().insert(client);
                     adopt_tls_version(&mut request, client);
                 }
             }
@@ -52,6 +52,9 @@ impl Proxies {
     /// client address is unknown.
     #[doc(hidden)]
     pub fn client(&self, caller: Caller, headers: &HeaderMap) -> Caller {
+        if self.0.is_empty() {
+            return caller;
+        }
         let mut seen = caller.address;
         let mut forwarded = false;
         let lines = headers.get_all(FORWARDED_FOR).iter().rev();

@@ -1,24 +1,27 @@
 //! A QUIC connection to an authenticated peer. It sends requests and matches responses to their
 //! callers.
 //!
-//! A lane is a long-lived stream shared by many callers. Its writer task sends queued frames in
-//! batches. Opening one stream per request would cost four times as much CPU.
+//! A lane is a long-lived stream shared by many callers. Opening one stream per request would cost
+//! four times as much CPU.
 
-use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use futures_util::FutureExt;
+use futures_util::future::select;
 use quinn::Connection;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use super::connection_manager::{ConnectionManager, canonical_address};
 use super::endpoint::ConnectionClass;
 use super::frame::{FrameKind, Header};
+use super::lane_writer::{LANE_QUEUE_CAPACITY, Lane, LaneWriter, write_frames};
 use super::metrics;
 use super::peer::Peer;
+use super::pending_calls::{CallOutcome, PendingCalls, Response};
 use super::stream::{Frame, StreamReadError, StreamReader, StreamWriter, code, pack, wrap_stream};
 use super::tcp::BulkTcpPool;
 use super::transport::{Message, PeerError, ServiceId};
@@ -27,15 +30,8 @@ use quorate_base::types::NodeId;
 
 /// Number of lanes per connection. With several lanes, one lost packet does not stall all requests.
 const LANES: usize = 3;
-/// Capacity of a lane's send queue, in frames. When it is full, callers wait until their deadline.
-const LANE_QUEUE_CAPACITY: usize = 128;
-/// Maximum number of frames per write.
-const BATCH_FRAMES_MAX: usize = 64;
 /// Maximum size of a message on a lane, in bytes. Larger messages use a dedicated stream.
 pub(super) const LANE_BYTES_MAX: usize = 32 << 10;
-
-/// A response and its frame type, which distinguishes success from errors.
-type Response = (FrameKind, Message);
 
 /// A QUIC connection to a peer. Variables of this type are named `link`, to distinguish them from
 /// the underlying quinn `connection`.
@@ -45,10 +41,11 @@ pub(super) struct PeerConnection {
     pub(super) connection: Connection,
     pub(super) class: ConnectionClass,
     pub(super) tcp_pool: BulkTcpPool,
+    pub(super) writer: LaneWriter,
     lanes: Vec<mpsc::Sender<Frame>>,
-    /// Pending calls by request id. `None` after the connection has closed.
-    pending: Mutex<Option<BTreeMap<u64, oneshot::Sender<Response>>>>,
-    next_id: AtomicU64,
+    pub(super) pending: PendingCalls,
+    /// Whether any task has seen that the connection is closed.
+    seen_closed: AtomicBool,
     _open_guard: metrics::OpenConnectionGuard,
 }
 
@@ -66,21 +63,22 @@ impl PeerConnection {
             ConnectionClass::Control => "control",
             ConnectionClass::Bulk => "bulk",
         };
+        let (writer, new_lanes) = LaneWriter::new();
         let link = Arc::new(Self {
             manager: Arc::clone(manager),
             peer,
             connection,
             class,
             tcp_pool: BulkTcpPool::new(),
+            writer,
             lanes,
-            pending: Mutex::new(Some(BTreeMap::new())),
-            next_id: AtomicU64::new(1),
+            pending: PendingCalls::default(),
+            seen_closed: AtomicBool::new(false),
             _open_guard: metrics::OpenConnectionGuard::new(name),
         });
-        for queue in queues {
-            let lane = run_lane(Arc::clone(&link), queue);
-            link.spawn("peer lane", lane);
-        }
+        let lanes =
+            queues.into_iter().map(|queue| run_lane(Arc::clone(&link), queue).boxed()).collect();
+        link.spawn("peer lane writer", run_writer(Arc::clone(&link), lanes, new_lanes));
         link
     }
 
@@ -98,7 +96,21 @@ impl PeerConnection {
     }
 
     pub(super) fn is_alive(&self) -> bool {
-        self.connection.close_reason().is_none()
+        self.close_reason().is_none()
+    }
+
+    /// Returns whether the connection is known to be closed. Unlike [`Self::is_alive`], it does not
+    /// wait for quinn's lock, which the driver holds while it encrypts and sends packets.
+    pub(super) fn is_seen_closed(&self) -> bool {
+        self.seen_closed.load(Ordering::Relaxed)
+    }
+
+    fn close_reason(&self) -> Option<quinn::ConnectionError> {
+        self.connection.close_reason().inspect(|_| self.mark_closed())
+    }
+
+    fn mark_closed(&self) {
+        self.seen_closed.store(true, Ordering::Relaxed);
     }
 
     /// Sends a small request on a lane and waits for the response.
@@ -108,24 +120,28 @@ impl PeerConnection {
         request: Message,
         deadline: Monotonic,
     ) -> Result<Message, PeerError> {
-        let mut waiter = self.register_call()?;
+        let Some(waiter) = self.pending.register(deadline) else {
+            return Err(self.unreachable("the connection is closed"));
+        };
         let frame = self.frame(FrameKind::Request, service, waiter.id, deadline, request);
-        let lane = &self.lanes[waiter.id as usize % LANES];
+        // The requests of one batch share a lane, so that the peer reads them together.
+        let lane = &self.lanes[self.writer.passes() % LANES];
         let clock = &*self.manager.clock;
         if let Err(error) = lane.try_send(frame) {
             let mpsc::error::TrySendError::Full(frame) = error else {
                 return Err(self.unreachable("the connection is closed"));
             };
-            match timeout_at(clock, deadline, lane.send(frame)).await {
+            match Box::pin(timeout_at(clock, deadline, lane.send(frame))).await {
                 Some(Ok(())) => {}
                 Some(Err(_)) => return Err(self.unreachable("the connection is closed")),
                 None => return Err(self.unreachable("the send queue is full")),
             }
         }
-        match timeout_at(clock, deadline, &mut waiter.response).await {
-            Some(Ok(response)) => self.response_result(response),
-            Some(Err(_)) => Err(self.lost("")),
-            None => Err(PeerError::TimedOut { peer: self.node() }),
+        self.writer.schedule();
+        match waiter.outcome().await {
+            CallOutcome::Response(response) => self.response_result(response),
+            CallOutcome::Lost => Err(self.lost("")),
+            CallOutcome::TimedOut => Err(PeerError::TimedOut { peer: self.node() }),
         }
     }
 
@@ -164,7 +180,10 @@ impl PeerConnection {
     ) -> Result<(StreamWriter, StreamReader), PeerError> {
         match timeout_at(&*self.manager.clock, deadline, self.connection.open_bi()).await {
             Some(Ok((send, receive))) => Ok(wrap_stream(self, send, receive)),
-            Some(Err(error)) => Err(self.unreachable(&error.to_string())),
+            Some(Err(error)) => {
+                self.mark_closed();
+                Err(self.unreachable(&error.to_string()))
+            }
             None => Err(self.unreachable("too many open transfers")),
         }
     }
@@ -189,15 +208,10 @@ impl PeerConnection {
         self.manager.metadata.incoming(self.node(), header.layout_version, header.hybrid_time);
     }
 
-    /// Removes and returns the response channel of request `id`, if its caller is still waiting.
-    /// Dropping the channel reports the response as lost.
-    pub(super) fn take_pending(&self, id: u64) -> Option<oneshot::Sender<Response>> {
-        self.pending.lock().as_mut()?.remove(&id)
-    }
-
     /// Fails all pending calls.
     pub(super) fn fail_pending(&self) {
-        self.pending.lock().take();
+        self.mark_closed();
+        self.pending.close();
     }
 
     /// Closes the connection because of a protocol violation by the peer.
@@ -214,7 +228,7 @@ impl PeerConnection {
 
     /// Returns the error for a stream that failed after data was sent.
     pub(super) fn lost(&self, reason: &str) -> PeerError {
-        let reason = match self.connection.close_reason() {
+        let reason = match self.close_reason() {
             Some(closed) => closed.to_string(),
             None if reason.is_empty() => "the stream was closed".to_owned(),
             None => reason.to_owned(),
@@ -228,16 +242,6 @@ impl PeerConnection {
             self.close_on_violation(violation);
         }
         self.lost(&error.to_string())
-    }
-
-    fn register_call(&self) -> Result<PendingCall<'_>, PeerError> {
-        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let (sender, response) = oneshot::channel();
-        match self.pending.lock().as_mut() {
-            Some(pending) => pending.insert(id, sender),
-            None => return Err(self.unreachable("the connection is closed")),
-        };
-        Ok(PendingCall { link: self, id, response })
     }
 
     fn response_result(&self, (kind, message): Response) -> Result<Message, PeerError> {
@@ -280,39 +284,25 @@ pub(super) fn build_frame(
     Frame { header, message }
 }
 
-/// A pending call. Dropping it removes the call from the connection's table.
-struct PendingCall<'a> {
-    link: &'a PeerConnection,
-    id: u64,
-    response: oneshot::Receiver<Response>,
+/// Writes all lanes until the connection closes.
+async fn run_writer(link: Arc<PeerConnection>, lanes: Vec<Lane>, new_lanes: mpsc::Receiver<Lane>) {
+    let writing = pin!(link.writer.run(lanes, new_lanes));
+    select(pin!(link.connection.closed()), writing).await;
+    link.mark_closed();
 }
 
-impl Drop for PendingCall<'_> {
-    fn drop(&mut self) {
-        if let Some(pending) = self.link.pending.lock().as_mut() {
-            pending.remove(&self.id);
-        }
-    }
-}
-
-/// Runs one lane until the connection closes.
+/// Opens one lane and writes its requests.
 async fn run_lane(link: Arc<PeerConnection>, mut queue: mpsc::Receiver<Frame>) {
-    let connection = link.connection.clone();
-    let closed = std::pin::pin!(connection.closed());
-    let lane = std::pin::pin!(async {
-        // The stream is opened for the first frame, so an unused lane costs the peer nothing.
-        let Some(first) = queue.recv().await else { return };
-        let Ok((send, receive)) = link.connection.open_bi().await else { return };
-        let writer = StreamWriter::new(send);
-        writer.prioritize();
-        let responses = read_responses(Arc::clone(&link), StreamReader::new(receive));
-        link.spawn("peer lane answers", responses);
-        write_frames(Some(first), &mut queue, writer).await;
-        // Close the connection, because a failed lane would otherwise discard requests
-        // indefinitely.
-        link.connection.close(code::ABORTED, b"a lane broke");
-    });
-    futures_util::future::select(closed, lane).await;
+    // The stream is opened for the first frame, so an unused lane costs the peer nothing.
+    let Some(first) = queue.recv().await else { return };
+    let Ok((send, receive)) = link.connection.open_bi().await else { return };
+    let writer = StreamWriter::new(send);
+    writer.prioritize();
+    let responses = read_responses(Arc::clone(&link), StreamReader::new(receive));
+    link.spawn("peer lane answers", responses);
+    write_frames(Some(first), queue, writer).await;
+    // Close the connection, because a failed lane would otherwise discard requests indefinitely.
+    link.connection.close(code::ABORTED, b"a lane broke");
 }
 
 async fn read_responses(link: Arc<PeerConnection>, mut reader: StreamReader) {
@@ -339,26 +329,6 @@ async fn read_response(
     };
     link.observe_header(&header);
     let message = reader.message(&header).await?;
-    if let Some(waiter) = link.take_pending(header.id) {
-        drop(waiter.send((header.kind, message)));
-    }
+    link.pending.complete(header.id, CallOutcome::Response((header.kind, message)));
     Ok(true)
-}
-
-/// Writes queued frames in batches until the queue closes or the stream fails.
-pub(super) async fn write_frames(
-    first: Option<Frame>,
-    queue: &mut mpsc::Receiver<Frame>,
-    mut writer: StreamWriter,
-) {
-    let mut batch: Vec<Frame> = first.into_iter().collect();
-    loop {
-        if batch.is_empty() && queue.recv_many(&mut batch, BATCH_FRAMES_MAX).await == 0 {
-            return writer.finish();
-        }
-        let mut chunks = pack(batch.drain(..));
-        if writer.write(&mut chunks).await.is_err() {
-            return;
-        }
-    }
 }

@@ -60,7 +60,7 @@ pub(super) struct ConnectionManager {
     pub(super) metadata: Arc<dyn FrameMetadata>,
     pub(super) handler: RwLock<Option<Arc<dyn Handler>>>,
     pub(super) gossip: mpsc::Sender<GossipPacket>,
-    pub(super) peer_table: Mutex<PeerTable>,
+    pub(super) peer_table: RwLock<PeerTable>,
     pub(super) handshake_warnings: WarningLimiter,
     pub(super) fallback_warnings: WarningLimiter,
     /// Addresses whose latest dial failed because the two nodes share no secret, with the time of
@@ -80,14 +80,14 @@ impl ConnectionManager {
     /// Returns the entry for `node`, creating it if necessary. Node ids come only from
     /// authenticated peers, so the cluster size bounds the table.
     pub(super) fn peer(&self, node: NodeId) -> Arc<Peer> {
-        let mut peer_table = self.peer_table.lock();
+        let mut peer_table = self.peer_table.write();
         let make = || Arc::new(Peer::new(node, &self.limits));
         Arc::clone(peer_table.peers.entry(node).or_insert_with(make))
     }
 
     /// Returns the entry for `node`, if it exists.
     pub(super) fn find_peer(&self, node: NodeId) -> Option<Arc<Peer>> {
-        self.peer_table.lock().peers.get(&node).cloned()
+        self.peer_table.read().peers.get(&node).cloned()
     }
 
     /// Records the address of `node`.
@@ -95,7 +95,7 @@ impl ConnectionManager {
         let peer = self.peer(node);
         peer.mark_registered();
         peer.set_address(address);
-        let mut peer_table = self.peer_table.lock();
+        let mut peer_table = self.peer_table.write();
         peer_table.nodes.insert(address, node);
         peer_table.unidentified.remove(&address);
     }
@@ -103,7 +103,7 @@ impl ConnectionManager {
     /// Returns an open control connection to the node at `address`, if one exists.
     pub(super) fn control_connection_at(&self, address: SocketAddr) -> Option<Arc<PeerConnection>> {
         let peer = {
-            let peer_table = self.peer_table.lock();
+            let peer_table = self.peer_table.read();
             let node = peer_table.nodes.get(&address)?;
             Arc::clone(peer_table.peers.get(node)?)
         };
@@ -113,7 +113,7 @@ impl ConnectionManager {
     /// Returns the route to an address whose node id is unknown, or `None` if too many such
     /// addresses are tracked.
     pub(super) fn unidentified_route(&self, address: SocketAddr) -> Option<Arc<Route>> {
-        let mut peer_table = self.peer_table.lock();
+        let mut peer_table = self.peer_table.write();
         if peer_table.unidentified.len() >= UNIDENTIFIED_ADDRESSES_MAX
             && !peer_table.unidentified.contains_key(&address)
         {
@@ -194,7 +194,7 @@ impl ConnectionManager {
             peer.set_address(remote);
         }
         {
-            let mut peer_table = self.peer_table.lock();
+            let mut peer_table = self.peer_table.write();
             peer_table.nodes.insert(remote, node);
             peer_table.unidentified.remove(&remote);
         }
@@ -213,7 +213,7 @@ impl ConnectionManager {
     /// manager. Breaking these cycles releases the socket even if the cleanup tasks have already
     /// stopped.
     pub(super) fn clear_peers(&self) {
-        let peer_table = std::mem::take(&mut *self.peer_table.lock());
+        let peer_table = std::mem::take(&mut *self.peer_table.write());
         peer_table.peers.values().for_each(|peer| peer.disconnect());
         peer_table.unidentified.values().for_each(|route| route.disconnect());
     }
@@ -229,7 +229,7 @@ impl ConnectionManager {
         // identity.
         let is_removable = link.peer.is_removable();
         if is_removable || link.peer.address() != Some(remote) {
-            let mut peer_table = self.peer_table.lock();
+            let mut peer_table = self.peer_table.write();
             if peer_table.nodes.get(&remote) == Some(&link.node()) {
                 peer_table.nodes.remove(&remote);
             }

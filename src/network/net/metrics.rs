@@ -1,9 +1,9 @@
 //! Metrics of the peer transport.
 
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
 
-use prometheus::{HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
+use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
 use super::purpose::ConnectionPurpose;
 use super::transport::{Message, PeerError, ServiceId};
@@ -18,6 +18,9 @@ static CALLS: LazyLock<HistogramVec> = LazyLock::new(|| {
     )
 });
 
+/// The series of `CALLS` for the result `ok`, by service id.
+static SUCCESSFUL_CALLS: [OnceLock<Histogram>; 256] = [const { OnceLock::new() }; 256];
+
 static BYTES: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
         "quorate_peer_bytes_total",
@@ -28,6 +31,21 @@ static BYTES: LazyLock<IntCounterVec> = LazyLock::new(|| {
 
 static BYTES_OUT: LazyLock<IntCounter> = LazyLock::new(|| BYTES.with_label_values(&["out"]));
 static BYTES_IN: LazyLock<IntCounter> = LazyLock::new(|| BYTES.with_label_values(&["in"]));
+
+static BATCHES: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_peer_batches_total",
+        "Number of batches of small requests or responses sent to peers.",
+    )
+});
+
+static BATCHED_MESSAGES: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_peer_batched_messages_total",
+        "Number of small requests and responses sent to peers. Divide it by the number of batches \
+         to get the mean batch size.",
+    )
+});
 
 static CONNECTIONS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
     metrics::gauges(
@@ -94,7 +112,7 @@ pub(super) fn record_call(
     result: &Result<Message, PeerError>,
     elapsed: Duration,
 ) {
-    let result = match result {
+    let label = match result {
         Ok(_) => "ok",
         Err(PeerError::Unreachable { .. }) => "unreachable",
         Err(PeerError::TimedOut { .. }) => "timed_out",
@@ -102,8 +120,18 @@ pub(super) fn record_call(
         Err(PeerError::Refused { .. }) => "refused",
         Err(PeerError::Failed { .. }) => "failed",
     };
-    let service = service.0.to_string();
-    CALLS.with_label_values(&[service.as_str(), result]).observe(elapsed.as_secs_f64());
+    let series = || CALLS.with_label_values(&[service.0.to_string().as_str(), label]);
+    match result {
+        Ok(_) => SUCCESSFUL_CALLS[usize::from(service.0)]
+            .get_or_init(series)
+            .observe(elapsed.as_secs_f64()),
+        Err(_) => series().observe(elapsed.as_secs_f64()),
+    }
+}
+
+pub(super) fn record_batch(messages: usize) {
+    BATCHES.inc();
+    BATCHED_MESSAGES.inc_by(messages as u64);
 }
 
 pub(super) fn record_sent(bytes: usize) {

@@ -51,14 +51,18 @@ mod runtime;
 mod bulk;
 mod connection;
 mod connection_manager;
+mod lane_writer;
 mod large_call;
 mod peer;
+mod pending_calls;
 mod quic;
 mod server;
 mod silence;
 mod tcp;
 mod timed_stream;
 
+#[cfg(test)]
+mod batching_tests;
 #[cfg(test)]
 mod protocol_violation_tests;
 

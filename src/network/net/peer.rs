@@ -162,7 +162,12 @@ impl Route {
 
     /// Returns the newest connection, if it is open.
     pub(super) fn live(&self) -> Option<Arc<PeerConnection>> {
-        self.state.lock().link.as_ref().filter(|link| link.is_alive()).cloned()
+        self.newest().filter(|link| link.is_alive())
+    }
+
+    /// Returns the newest connection, unless it is known to be closed.
+    pub(super) fn newest(&self) -> Option<Arc<PeerConnection>> {
+        self.state.lock().link.as_ref().filter(|link| !link.is_seen_closed()).cloned()
     }
 
     /// Returns an open connection, dialling `target` if necessary. During the backoff after a

@@ -90,7 +90,7 @@ impl QuicTransport {
             metadata,
             handler: RwLock::new(None),
             gossip,
-            peer_table: Mutex::new(PeerTable::default()),
+            peer_table: RwLock::new(PeerTable::default()),
             handshake_warnings: WarningLimiter::default(),
             fallback_warnings: WarningLimiter::default(),
             mismatches: Mutex::default(),
@@ -200,11 +200,16 @@ impl QuicTransport {
         }
         let length = request.body.len() + request.attachment.len();
         if length <= LANE_BYTES_MAX {
-            let link = self.link(peer, ConnectionClass::Control, deadline).await?;
+            let entry = self.manager.find_peer(peer).filter(|_| peer != self.manager.node);
+            let link = match entry.and_then(|entry| entry.route(ConnectionClass::Control).newest())
+            {
+                Some(link) => link,
+                None => Box::pin(self.link(peer, ConnectionClass::Control, deadline)).await?,
+            };
             return link.call(service, request, deadline).await;
         }
         let permit = self.reserve_control_budget(peer, length);
-        let link = self.link(peer, class_for_permit(permit.as_ref()), deadline).await?;
+        let link = Box::pin(self.link(peer, class_for_permit(permit.as_ref()), deadline)).await?;
         Box::pin(link.call_on_stream(service, request, deadline)).await
     }
 

@@ -1,24 +1,30 @@
 //! Server side of a peer connection. It reads requests, dispatches them to the handler and sends
 //! the responses.
 
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::{join_all, join3, select};
+use futures_util::stream::try_unfold;
+use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::bulk::serve_bulk;
-use super::connection::{LANE_BYTES_MAX, PeerConnection, build_frame, write_frames};
+use super::connection::{LANE_BYTES_MAX, PeerConnection, build_frame};
 use super::connection_manager::{GossipPacket, canonical_address};
 use super::frame::{FRAME_BYTES_MAX, FrameKind, Header};
 use super::metrics;
+use super::pending_calls::CallOutcome;
 use super::stream::{
     Frame, StreamReadError, StreamReader, StreamWriter, code, oversized_length, pack, wrap_stream,
 };
-use super::transport::{HandlerError, Message, RequestContext};
+use super::transport::{Handler, HandlerError, Message, RequestContext};
 
-/// Capacity of the response queue of a lane (a stream that many requests share). When the queue is
-/// full, handlers wait while holding their permits.
-const RESPONSE_QUEUE_CAPACITY: usize = 128;
+/// Maximum number of requests that share a task. A larger batch is divided, so that it can use
+/// several cores.
+pub(super) const BATCH_REQUESTS_MAX: usize = 16;
 /// Maximum size of a small request, in bytes. Larger requests need a dedicated stream and count
 /// against the peer's memory budget.
 pub(super) const SMALL_BYTES_MAX: usize = 64 << 10;
@@ -29,8 +35,8 @@ const REASON_BYTES_MAX: usize = 1_024;
 
 /// Serves a connection until it closes.
 pub(super) async fn serve_connection(link: Arc<PeerConnection>) {
-    futures_util::future::join3(accept_bidi(&link), accept_uni(&link), accept_datagrams(&link))
-        .await;
+    let accepting = join3(accept_bidi(&link), accept_uni(&link), accept_datagrams(&link));
+    select(pin!(accepting), pin!(link.pending.enforce_deadlines(&*link.manager.clock))).await;
     link.manager.on_connection_closed(&link);
 }
 
@@ -85,8 +91,11 @@ async fn read_uni(link: &PeerConnection, reader: &mut StreamReader) -> Result<()
         }
         FrameKind::Response => {
             // Do not read the payload if the caller has stopped waiting.
-            if let Some(waiter) = link.take_pending(header.id) {
-                drop(waiter.send((header.kind, reader.message(&header).await?)));
+            if link.pending.contains(header.id) {
+                let message = reader.message(&header).await;
+                let message =
+                    message.inspect_err(|_| link.pending.complete(header.id, CallOutcome::Lost))?;
+                link.pending.complete(header.id, CallOutcome::Response((header.kind, message)));
             }
         }
         _ => link
@@ -124,29 +133,66 @@ async fn serve_first(
     }
 }
 
+/// Serves a lane, whose first header has been read. Requests that arrive together form a batch.
 async fn serve_lane(
     link: &Arc<PeerConnection>,
-    mut header: Header,
+    first: Header,
     writer: StreamWriter,
-    mut reader: StreamReader,
+    reader: StreamReader,
 ) -> Result<(), StreamReadError> {
     writer.prioritize();
-    let (responses, mut queue) = mpsc::channel(RESPONSE_QUEUE_CAPACITY);
-    let write_task = async move { write_frames(None, &mut queue, writer).await };
-    link.spawn("peer lane writer", write_task);
-    loop {
-        if header.kind != FrameKind::Request || header.payload_length() > SMALL_BYTES_MAX {
-            link.close_on_violation(&"a lane received a frame that is not a small request");
-            return Ok(());
+    let responses = link.writer.add_lane(writer).await;
+    let requests = try_unfold((Some(first), reader), |(first, mut reader)| async move {
+        let request = read_lane_request(link, first, &mut reader).await;
+        request.map(|request| request.map(|request| (request, (None, reader))))
+    });
+    let mut batches = Box::pin(requests.ready_chunks(BATCH_REQUESTS_MAX));
+    while let Some(batch) = batches.next().await {
+        let mut admitted = Vec::with_capacity(batch.len());
+        for request in batch {
+            let (header, message) = request?;
+            match admit(link, header, message) {
+                Ok(request) => admitted.push(request),
+                Err(reason) => reject(link, &header, reason, Responder::Lane(&responses)).await,
+            }
         }
-        let request = reader.message(&header).await?;
-        let responder = Responder::Lane(responses.clone());
-        dispatch(link, header, request, responder, None).await;
-        match reader.header().await? {
-            Some(next) => header = next,
-            None => return Ok(()),
-        }
-        link.observe_header(&header);
+        spawn_batch(link, admitted, &responses);
+    }
+    Ok(())
+}
+
+/// Reads a request, or only its payload if `header` is given. Returns `None` if the lane has ended.
+async fn read_lane_request(
+    link: &PeerConnection,
+    mut header: Option<Header>,
+    reader: &mut StreamReader,
+) -> Result<Option<(Header, Message)>, StreamReadError> {
+    if header.is_none() {
+        header = reader.header().await?.inspect(|header| link.observe_header(header));
+    }
+    let Some(header) = header else { return Ok(None) };
+    if header.kind != FrameKind::Request || header.payload_length() > SMALL_BYTES_MAX {
+        link.close_on_violation(&"a lane received a frame that is not a small request");
+        return Ok(None);
+    }
+    Ok(Some((header, reader.message(&header).await?)))
+}
+
+/// Runs the requests concurrently, and sends each response as soon as it is ready. Each service
+/// gets its own task, so that a client's request does not wait for the computation of a report.
+fn spawn_batch(
+    link: &Arc<PeerConnection>,
+    mut batch: Vec<AdmittedRequest>,
+    responses: &mpsc::Sender<Frame>,
+) {
+    while let Some(service) = batch.first().map(|request| request.header.service) {
+        let others = batch.extract_if(.., |request| request.header.service != service).collect();
+        let requests = std::mem::replace(&mut batch, others);
+        let (task_link, responses) = (Arc::clone(link), responses.clone());
+        link.spawn("peer requests", async move {
+            let serve = |request| serve_request(&task_link, request, Responder::Lane(&responses));
+            join_all(requests.into_iter().map(serve)).await;
+        });
     }
 }
 
@@ -172,38 +218,60 @@ async fn serve_stream_request(
         }
     }
     let request = reader.message(&header).await?;
-    dispatch(link, header, request, Responder::Stream(writer), memory_permit).await;
+    match admit(link, header, request) {
+        Ok(request) => {
+            let task_link = Arc::clone(link);
+            link.spawn("peer request", async move {
+                serve_request(&task_link, request, Responder::Stream(writer)).await;
+                drop(memory_permit);
+            });
+        }
+        Err(reason) => reject(link, &header, reason, Responder::Stream(writer)).await,
+    }
     Ok(())
 }
 
 /// Destination of a response.
-enum Responder {
-    Lane(mpsc::Sender<Frame>),
+enum Responder<'a> {
+    Lane(&'a mpsc::Sender<Frame>),
     Stream(StreamWriter),
 }
 
-/// Runs the handler in a new task, or rejects the request immediately.
-async fn dispatch(
-    link: &Arc<PeerConnection>,
+/// A request that counts against its peer's limit.
+struct AdmittedRequest {
     header: Header,
-    request: Message,
-    responder: Responder,
-    memory_permit: Option<OwnedSemaphorePermit>,
-) {
-    let Ok(permit) = Arc::clone(&link.peer.calls).try_acquire_owned() else {
-        return reject(link, &header, "busy", responder).await;
-    };
-    let Some(handler) = link.manager.handler.read().clone() else {
-        return reject(link, &header, "not serving yet", responder).await;
-    };
-    let context = request_context(link, &header);
-    let task_link = Arc::clone(link);
-    let task = async move {
-        let result = handler.call(context, header.service, request).await;
-        send_response(&task_link, &header, result, responder).await;
-        drop((permit, memory_permit));
-    };
-    link.spawn("peer request", task);
+    message: Message,
+    context: RequestContext,
+    handler: Arc<dyn Handler>,
+    permit: OwnedSemaphorePermit,
+}
+
+/// Admits a request, or returns the reason to reject it.
+fn admit(
+    link: &PeerConnection,
+    header: Header,
+    message: Message,
+) -> Result<AdmittedRequest, &'static str> {
+    let permit = Arc::clone(&link.peer.calls).try_acquire_owned().map_err(|_| "busy")?;
+    let handler = link.manager.handler.read().clone().ok_or("not serving yet")?;
+    Ok(AdmittedRequest {
+        header,
+        message,
+        context: request_context(link, &header),
+        handler,
+        permit,
+    })
+}
+
+/// Runs the handler and sends its response. A panic fails only this request.
+async fn serve_request(link: &PeerConnection, request: AdmittedRequest, responder: Responder<'_>) {
+    let AdmittedRequest { header, message, context, handler, permit } = request;
+    let call = async { handler.call(context, header.service, message).await };
+    let result = AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(|_| {
+        Err(HandlerError::Failed("internal error; see the log of that node".to_owned()))
+    });
+    send_response(link, &header, result, responder).await;
+    drop(permit);
 }
 
 pub(super) fn request_context(link: &PeerConnection, header: &Header) -> RequestContext {
@@ -215,7 +283,7 @@ async fn reject(
     link: &PeerConnection,
     header: &Header,
     reason: &'static str,
-    responder: Responder,
+    responder: Responder<'_>,
 ) {
     metrics::record_rejection(reason);
     send_response(link, header, Err(HandlerError::Refused(reason.to_owned())), responder).await;
@@ -225,7 +293,7 @@ async fn send_response(
     link: &PeerConnection,
     header: &Header,
     result: Result<Message, HandlerError>,
-    responder: Responder,
+    responder: Responder<'_>,
 ) {
     let (kind, message) = match result {
         Ok(message) => match oversized_length(&message) {
@@ -247,11 +315,14 @@ async fn send_response(
     match responder {
         Responder::Lane(_) if large => {
             if let Ok(send) = link.connection.open_uni().await {
-                write_and_finish(StreamWriter::new(send), frame).await;
+                Box::pin(write_and_finish(StreamWriter::new(send), frame)).await;
             }
         }
-        Responder::Lane(responses) => drop(responses.send(frame).await),
-        Responder::Stream(writer) => write_and_finish(writer, frame).await,
+        Responder::Lane(responses) => {
+            drop(responses.send(frame).await);
+            link.writer.schedule();
+        }
+        Responder::Stream(writer) => Box::pin(write_and_finish(writer, frame)).await,
     }
 }
 

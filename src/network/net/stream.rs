@@ -3,7 +3,8 @@
 use std::mem::replace;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
+use futures_util::FutureExt;
 use quinn::{ReadError, RecvStream, SendStream, VarInt, WriteError};
 
 use super::connection::PeerConnection;
@@ -79,6 +80,9 @@ impl WriteBuffer {
 pub(super) fn pack(frames: impl IntoIterator<Item = Frame>) -> Vec<Bytes> {
     let mut packed = WriteBuffer::default();
     for Frame { header, message } in frames {
+        let parts = [message.body.len(), message.attachment.len()];
+        let copied: usize = parts.into_iter().filter(|length| *length <= COPY_BYTES_MAX).sum();
+        packed.small.reserve(HEADER_BYTES + copied);
         packed.copy(&header.encode());
         packed.add(message.body);
         packed.add(message.attachment);
@@ -170,7 +174,9 @@ pub(super) fn wrap_stream(
     let redirect_via = (link.class == ConnectionClass::Bulk).then(|| Arc::clone(link));
     let writer =
         StreamWriter { transport: WriteTransport::Quic(send), redirect_via: redirect_via.clone() };
-    (writer, StreamReader { redirect_via, ..StreamReader::new(receive) })
+    let mut reader = StreamReader::new(receive);
+    reader.redirect_via = redirect_via;
+    (writer, reader)
 }
 
 /// Error from reading a frame.
@@ -218,6 +224,13 @@ impl StreamReader {
 
     /// Reads the next header. Returns `None` if the peer finished the stream.
     pub(super) async fn header(&mut self) -> Result<Option<Header>, StreamReadError> {
+        if self.redirect_via.is_none()
+            && self.partial.is_empty()
+            && let Some(&fixed) = self.chunk.first_chunk::<HEADER_BYTES>()
+        {
+            self.chunk.advance(HEADER_BYTES);
+            return Ok(Some(Header::decode(&fixed)?));
+        }
         let Some(bytes) = self.take_prefix(HEADER_BYTES).await? else {
             return Ok(None);
         };
@@ -310,11 +323,21 @@ impl StreamReader {
     }
 
     /// Tells the peer to stop sending.
-    pub(super) fn stop(self, code: VarInt) {
-        match self.transport {
+    pub(super) fn stop(mut self, code: VarInt) {
+        match replace(&mut self.transport, ReadTransport::Broken) {
             ReadTransport::Quic(mut stream) => drop(stream.stop(code)),
             ReadTransport::Tcp(tcp) => tcp.stop(code),
             ReadTransport::Broken => {}
+        }
+    }
+}
+
+impl Drop for StreamReader {
+    /// Consumes the end of the stream if it has arrived. Most callers know the length of the data
+    /// and never read that far, and quinn would then send a needless `STOP_SENDING` frame.
+    fn drop(&mut self) {
+        if let ReadTransport::Quic(stream) = &mut self.transport {
+            drop(stream.read_chunk(usize::MAX, true).now_or_never());
         }
     }
 }

@@ -52,7 +52,7 @@ pub(super) fn hash(
 /// Returns the string to sign for a request with the given date, credential scope and canonical
 /// request hash.
 pub(super) fn string_to_sign(date: &str, scope: &str, hash: &str) -> String {
-    format!("{ALGORITHM}\n{date}\n{scope}\n{hash}")
+    [ALGORITHM, date, scope, hash].join("\n")
 }
 
 /// Returns the canonical form of `request`. `signed` lists the names of the signed headers in lower
@@ -67,14 +67,16 @@ pub(super) fn text(
     canonical.push('\n');
     canonical.push_str(&percent::encode_path(&request.path));
     canonical.push('\n');
-    canonical.push_str(&query(request, transit));
+    if !request.query.pairs.is_empty() {
+        canonical.push_str(&query(request, transit));
+    }
     canonical.push('\n');
     for name in signed {
-        let _ = write!(canonical, "{name}:");
+        canonical.extend([*name, ":"]);
         push_header(&mut canonical, request, (name, transit));
         canonical.push('\n');
     }
-    let _ = write!(canonical, "\n{}\n{payload_hash}", signed.join(";"));
+    canonical.extend(["\n", signed.join(";").as_str(), "\n", payload_hash]);
     canonical
 }
 
@@ -108,9 +110,9 @@ fn push_header(text: &mut String, request: &RequestParts, (name, transit): (&str
         text.push_str(&request.host);
         return;
     }
-    let use_default = transit == HeaderTransit::Rewritten || !request.headers.contains_key(name);
+    let use_default = || transit == HeaderTransit::Rewritten || !request.headers.contains_key(name);
     if let Some((_, value)) =
-        PROXY_ALTERED_HEADERS.iter().find(|(other, _)| use_default && *other == name)
+        PROXY_ALTERED_HEADERS.iter().find(|(other, _)| *other == name && use_default())
     {
         text.push_str(value);
         return;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 
 use super::authenticated::SigningCredential;
 use super::signing_key::SigningKey;
@@ -27,7 +27,12 @@ pub(super) struct KeyCache {
     temporary: Keys,
 }
 
-type Keys = Mutex<BTreeMap<(String, String, String), CachedKey>>;
+type Keys = RwLock<BTreeMap<String, CachedKey>>;
+
+/// Returns the index of a key. It is unambiguous because only the access key ID can have slashes.
+fn name_of(credential: &impl SigningCredential, day: &str, region: &str) -> String {
+    [day, region, credential.access_key_id()].join("/")
+}
 
 impl KeyCache {
     fn keys_for(&self, credential: &impl SigningCredential) -> &Keys {
@@ -42,17 +47,24 @@ impl KeyCache {
         day: &str,
         region: &str,
     ) -> SigningKey {
-        let secret = credential.secret_access_key();
-        let name = (credential.access_key_id().to_owned(), day.to_owned(), region.to_owned());
+        self.cached(credential, day, region)
+            .unwrap_or_else(|| SigningKey::derive(credential.secret_access_key(), day, region))
+    }
+
+    /// Returns the signing key for the credential, date and region, if it is cached.
+    pub(super) fn cached(
+        &self,
+        credential: &impl SigningCredential,
+        day: &str,
+        region: &str,
+    ) -> Option<SigningKey> {
+        let name = name_of(credential, day, region);
+        let keys = self.keys_for(credential).read();
         // Compare the secret, because a credential may have been deleted and recreated with the
         // same ID.
-        let cached = self
-            .keys_for(credential)
-            .lock()
-            .get(&name)
-            .filter(|cached| cached.secret == secret)
-            .map(|cached| cached.key.clone());
-        cached.unwrap_or_else(|| SigningKey::derive(secret, day, region))
+        let cached =
+            keys.get(&name).filter(|cached| cached.secret == credential.secret_access_key());
+        cached.map(|cached| cached.key.clone())
     }
 
     /// Caches a key. Servers call this only after a request's signature has been verified with the
@@ -67,8 +79,8 @@ impl KeyCache {
         if region.len() > REGION_BYTES_MAX {
             return;
         }
-        let name = (credential.access_key_id().to_owned(), day.to_owned(), region.to_owned());
-        let mut keys = self.keys_for(credential).lock();
+        let name = name_of(credential, day, region);
+        let mut keys = self.keys_for(credential).write();
         if keys.get(&name).is_some_and(|cached| cached.secret == credential.secret_access_key()) {
             return;
         }
@@ -77,5 +89,34 @@ impl KeyCache {
         }
         let secret = credential.secret_access_key().to_owned();
         keys.insert(name, CachedKey { secret, key: key.clone() });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{KeyCache, SigningCredential};
+
+    struct Credential(&'static str, &'static str);
+
+    impl SigningCredential for Credential {
+        fn access_key_id(&self) -> &str {
+            self.0
+        }
+
+        fn secret_access_key(&self) -> &str {
+            self.1
+        }
+    }
+
+    #[test]
+    fn a_cached_key_serves_only_its_secret_date_and_region() {
+        let (cache, credential) = (KeyCache::default(), Credential("id", "secret"));
+        cache.insert(&credential, "20260101", "eu", &cache.key(&credential, "20260101", "eu"));
+
+        assert!(cache.cached(&credential, "20260101", "eu").is_some());
+        assert!(cache.cached(&credential, "20260102", "eu").is_none());
+        assert!(cache.cached(&credential, "20260101", "us").is_none());
+        assert!(cache.cached(&Credential("id", "recreated"), "20260101", "eu").is_none());
+        assert!(cache.cached(&Credential("uid", "secret"), "20260101", "e").is_none());
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::authenticated::SigningCredential;
 use super::error::{AuthCode, AuthError};
 use super::request_parts::RequestParts;
+use crate::http::HeaderLookup as _;
 
 /// The header, query parameter or form field that carries a session token.
 pub(super) const TOKEN_NAME: &str = "x-amz-security-token";
@@ -39,7 +40,7 @@ impl<C: SigningCredential, F: Fn(&str) -> Option<Arc<C>>> KeyLookup for F {
 /// # Errors
 /// Returns `InvalidToken` if the request has several different tokens, or one that is not text.
 pub fn session_token(request: &RequestParts) -> Result<Option<&str>, AuthError> {
-    let headers = request.headers.get_all(TOKEN_NAME).iter().map(|value| value.as_bytes());
+    let headers = request.headers.every(TOKEN_NAME).map(|value| value.as_bytes());
     // Signature Version 2 spells the parameter in lowercase.
     let parameters =
         request.query.pairs.iter().filter(|(name, _)| name.eq_ignore_ascii_case(TOKEN_NAME));

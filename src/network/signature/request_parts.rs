@@ -6,6 +6,7 @@ use rustls::ProtocolVersion as TlsVersion;
 
 use super::error::{AuthCode, AuthError};
 use super::percent;
+use crate::http::HeaderLookup as _;
 
 /// The decoded query parameters, in the order in which the client sent them.
 #[derive(Debug, Default)]
@@ -93,6 +94,6 @@ impl RequestParts {
 
     /// Returns the value of a header. A value that is not visible ASCII is treated as absent.
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name)?.to_str().ok()
+        self.headers.first(name)?.to_str().ok()
     }
 }

@@ -9,7 +9,6 @@ use ring::digest::{SHA256, digest};
 
 use super::canonical;
 use super::credential_scope::{ALGORITHM, SignatureFields};
-use super::dates;
 use super::error::{AuthCode, AuthError};
 use super::lookup::{KeyLookup, TOKEN_NAME};
 use super::request_parts::RequestParts;
@@ -31,9 +30,9 @@ impl Authenticator {
         let (fields, date) = match request.header("authorization") {
             Some(value) if !value.starts_with(ALGORITHM) => return Err(unsupported(value)),
             Some(value) => {
-                let (fields, date) =
-                    (SignatureFields::from_header(value, service)?, header_date(request)?);
-                check_skew(dates::parse_basic(&date).unwrap_or_default(), now)?;
+                let fields = SignatureFields::from_header(value, service)?;
+                let (date, seconds) = header_date(request)?;
+                check_skew(seconds, now)?;
                 (fields, date)
             }
             None if request.query.has("X-Amz-Signature") => {

@@ -75,13 +75,13 @@ impl Authenticator {
         }
         let fields = SignatureFields::from_header(value, S3_SERVICE)?;
         self.check_region(request, &fields, AuthCode::AuthorizationHeaderMalformed)?;
-        let date = header_date(request)?;
+        let (date, seconds) = header_date(request)?;
         if !date.starts_with(fields.scope.day) {
             let message = "The authorization header is malformed; the credential date does not match the \
                  request date.";
             return Err(AuthError::with(AuthCode::AuthorizationHeaderMalformed, message));
         }
-        check_skew(dates::parse_basic(&date).unwrap_or_default(), now)?;
+        check_skew(seconds, now)?;
         canonical::require_signed(request, &fields.signed, "")?;
         let hash = request.header("x-amz-content-sha256").ok_or_else(|| {
             let message = "Missing required header for this request: x-amz-content-sha256";
@@ -129,15 +129,14 @@ impl Authenticator {
     ) -> Result<(Arc<L::Credential>, SigningKey), AuthError> {
         let scope = &fields.scope;
         let credential = find.find(scope.access_key_id, session_token(request)?)?;
-        let key = match scope.service {
-            S3_SERVICE => self.keys.key(&*credential, scope.day, scope.region),
-            service => SigningKey::for_service(
-                credential.secret_access_key(),
-                scope.day,
-                scope.region,
-                service,
-            ),
-        };
+        let is_cacheable = scope.service == S3_SERVICE;
+        let cached =
+            self.keys.cached(&*credential, scope.day, scope.region).filter(|_| is_cacheable);
+        let must_cache = is_cacheable && cached.is_none();
+        let key = cached.unwrap_or_else(|| {
+            let secret = credential.secret_access_key();
+            SigningKey::for_service(secret, scope.day, scope.region, scope.service)
+        });
         let text = |transit| {
             let hash = canonical::hash(request, (&fields.signed, transit), payload_hash);
             canonical::string_to_sign(date, scope.text, &hash)
@@ -156,7 +155,7 @@ impl Authenticator {
                 .detail("StringToSign", text)
                 .detail("CanonicalRequest", canonical));
         }
-        if scope.service == S3_SERVICE {
+        if must_cache {
             self.keys.insert(&*credential, scope.day, scope.region, &key);
         }
         Ok((credential, key))
@@ -207,9 +206,9 @@ pub(super) fn unsupported(value: &str) -> AuthError {
     }
 }
 
-/// Returns the request date in ISO 8601 basic format, from `x-amz-date` if present and otherwise
-/// from `Date`.
-pub(super) fn header_date(request: &RequestParts) -> Result<String, AuthError> {
+/// Returns the request date in ISO 8601 basic format and in Unix seconds, from `x-amz-date` if
+/// present and otherwise from `Date`.
+pub(super) fn header_date(request: &RequestParts) -> Result<(String, i64), AuthError> {
     let missing = || {
         AuthError::with(
             AuthCode::AccessDenied,
@@ -217,12 +216,11 @@ pub(super) fn header_date(request: &RequestParts) -> Result<String, AuthError> {
         )
     };
     if let Some(date) = request.header("x-amz-date") {
-        dates::parse_basic(date).ok_or_else(missing)?;
-        return Ok(date.to_owned());
+        return Ok((date.to_owned(), dates::parse_basic(date).ok_or_else(missing)?));
     }
     let date = request.header("date").ok_or_else(missing)?;
     let seconds = dates::parse_http(date).or_else(|| dates::parse_basic(date));
-    seconds.and_then(dates::basic).ok_or_else(missing)
+    seconds.and_then(dates::basic).zip(seconds).ok_or_else(missing)
 }
 
 pub(super) fn check_skew(date: i64, now: i64) -> Result<(), AuthError> {

@@ -37,6 +37,12 @@ const CHUNKS_MAX: u32 = 1 << 16;
 /// The budget of a recount at startup. It suffices for a small store.
 const STARTUP_RECOUNT_BUDGET: usize = 16;
 
+/// Size in bytes of a full chunk. A shorter chunk ends its extent, so deferring it gains nothing.
+const FULL_CHUNK_BYTES: usize = 256 << 10;
+
+/// Ratio of the queue's capacity to the part that deferred chunks may occupy, 1 MiB by default.
+const DEFERRAL_DIVISOR: u32 = 32;
+
 /// The segment log of one disk. Clones share one writer, which stops when the last clone is
 /// dropped.
 #[derive(Clone)]
@@ -59,13 +65,15 @@ pub(super) struct Inner {
     /// The compaction state. The lock serializes compaction steps.
     pub(super) compaction: tokio::sync::Mutex<CompactionState>,
     tasks: Arc<dyn Tasks>,
-    queue_bytes_max: u32,
+    /// The most capacity that one request takes. Deferred chunks alone never block such a request.
+    request_bytes_max: u32,
     _task: TaskHandle,
 }
 
 struct WriteQueue {
     queue: Mutex<Queue>,
     queue_capacity: Arc<Semaphore>,
+    deferred_bytes_max: usize,
     wake: Arc<Notify>,
     writer: Mutex<Writer>,
 }
@@ -73,6 +81,11 @@ struct WriteQueue {
 #[derive(Default)]
 struct Queue {
     requests: VecDeque<Request>,
+    /// Size of the queued chunks that may wait for further requests. No caller waits for a chunk
+    /// before its seal, and one large write costs much less than several small ones.
+    deferred_bytes: usize,
+    /// Whether the queue holds a request that may not wait.
+    is_due: bool,
     running: bool,
     stopped: Option<StoreError>,
 }
@@ -127,7 +140,9 @@ impl SegmentLog {
             Arc::clone(&headroom),
         )?;
         let queue_bytes_max = u32::try_from(options.queue_bytes_max.0).unwrap_or(u32::MAX).max(1);
+        let deferred_bytes_max = queue_bytes_max / DEFERRAL_DIVISOR;
         let write_queue = Arc::new(WriteQueue {
+            deferred_bytes_max: deferred_bytes_max as usize,
             queue: Mutex::new(Queue::default()),
             queue_capacity: Arc::new(Semaphore::new(usize::try_from(queue_bytes_max).unwrap_or(1))),
             wake: Arc::default(),
@@ -147,7 +162,7 @@ impl SegmentLog {
             segment_size: options.segment_size.0,
             compaction,
             tasks,
-            queue_bytes_max,
+            request_bytes_max: queue_bytes_max - deferred_bytes_max,
             _task: task,
         };
         let inner = Arc::new(inner);
@@ -404,9 +419,9 @@ impl Inner {
     }
 
     async fn queue_capacity(&self, bytes: usize) -> Result<OwnedSemaphorePermit, StoreError> {
-        // A request that is larger than the queue takes all of the queue's capacity.
+        // A request that is larger than the queue must still be admitted.
         let bytes =
-            u32::try_from(bytes + HEADER_BYTES).unwrap_or(u32::MAX).min(self.queue_bytes_max);
+            u32::try_from(bytes + HEADER_BYTES).unwrap_or(u32::MAX).min(self.request_bytes_max);
         match Arc::clone(&self.write_queue.queue_capacity).acquire_many_owned(bytes).await {
             Ok(permit) => Ok(permit),
             Err(_closed) => Err(self.write_queue.stopped()),
@@ -420,8 +435,17 @@ impl WriteQueue {
         if let Some(stopped) = &queue.stopped {
             return Err(stopped.clone());
         }
+        match &work {
+            Work::Extent(_, _, Action::Chunk { payload, .. })
+                if payload.len() >= FULL_CHUNK_BYTES =>
+            {
+                queue.deferred_bytes += payload.len() + HEADER_BYTES;
+                queue.is_due |= queue.deferred_bytes > self.deferred_bytes_max;
+            }
+            _ => queue.is_due = true,
+        }
         queue.requests.push_back(Request { work, permit });
-        if !std::mem::replace(&mut queue.running, true) {
+        if queue.is_due && !std::mem::replace(&mut queue.running, true) {
             self.wake.notify_one();
         }
         Ok(())
@@ -433,10 +457,11 @@ impl WriteQueue {
 
     fn next_group(&self) -> Option<Vec<Request>> {
         let mut queue = self.queue.lock();
-        if queue.requests.is_empty() {
+        if !std::mem::take(&mut queue.is_due) || queue.requests.is_empty() {
             queue.running = false;
             return None;
         }
+        queue.deferred_bytes = 0;
         Some(queue.requests.drain(..).collect())
     }
 

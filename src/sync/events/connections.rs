@@ -108,15 +108,15 @@ impl Connections {
 
     async fn send_through(&self, slot: &Slot, message: &EventMessage) -> Result<(), String> {
         let deadline = deadline_in(&*self.clock, SEND_TIMEOUT);
-        let too_late = format!("the target did not acknowledge within {SEND_TIMEOUT:?}");
+        let too_late = || format!("the target did not acknowledge within {SEND_TIMEOUT:?}");
         let publisher = timeout_at(&*self.clock, deadline, self.publisher(slot)).await;
-        let publisher = publisher.ok_or_else(|| too_late.clone())?.map_err(|it| printable(&it))?;
+        let publisher = publisher.ok_or_else(too_late)?.map_err(|it| printable(&it))?;
         let error = match timeout_at(&*self.clock, deadline, publisher.publish(message)).await {
             Some(Ok(())) => return Ok(()),
             Some(Err(error)) => error,
             // Each request to a webhook has its own connection, so other keys are not affected.
-            None if slot.target.kind() == TargetKind::Webhook => PublishError::Rejected(too_late),
-            None => PublishError::Disconnected(too_late),
+            None if slot.target.kind() == TargetKind::Webhook => PublishError::Rejected(too_late()),
+            None => PublishError::Disconnected(too_late()),
         };
         // While another task holds the lock, it is replacing the connection or will notice too.
         if let (PublishError::Disconnected(_), Ok(mut link)) = (&error, slot.link.try_lock())

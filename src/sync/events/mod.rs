@@ -3,6 +3,7 @@
 mod access;
 mod connections;
 mod notifier;
+mod payload;
 mod publisher;
 mod record;
 mod watch;

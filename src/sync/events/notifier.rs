@@ -176,7 +176,7 @@ impl Notifier {
             id: hex::encode(&digest(&SHA256, identity.as_bytes()).as_ref()[..16]),
             key: format!("{}/{key}", bucket.name),
             time,
-            body: event.to_message(target.format).to_string().into(),
+            body: event.encode(target.format).into(),
         }
     }
 }

@@ -1,18 +1,27 @@
 //! The JSON record of one event (S3 user guide, "Event message structure"), in the layouts that
 //! consumers of Amazon S3 and of MinIO expect.
 
-use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::Value;
 
 use quorate_base::env::UnixMillis;
 use quorate_catalog::{PendingChange, Requester, VersionId};
 use quorate_network::signature::{dates, percent};
 use quorate_registry::{BucketRecord, PayloadFormat};
 
+use super::payload::{
+    Bucket, Entity, Identity, Message, Object, Record, RequestParameters, ResponseElements, Source,
+};
+
 /// The principal and the source address of an event that no client caused, as Amazon S3 reports
 /// them. Parsers such as AWS Powertools accept no other address that is not an IP address.
 const SERVICE_NAME: &str = "s3.amazonaws.com";
 /// The principal of an unsigned request.
 const ANONYMOUS: &str = "Anonymous";
+/// The initial capacity of an encoded message, in bytes.
+const MESSAGE_BYTES_TYPICAL: usize = 1024;
 
 /// The layout of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -87,74 +96,78 @@ impl<'a> EventRecord<'a> {
     /// Returns the message that a target receives.
     #[must_use]
     pub fn to_message(&self, format: PayloadFormat) -> Value {
-        match format {
-            PayloadFormat::Aws => json!({ "Records": [self.to_json(RecordStyle::Aws)] }),
-            PayloadFormat::Minio => json!({
-                "EventName": self.name,
-                "Key": format!("{}/{}", self.bucket, self.key),
-                "Records": [self.to_json(RecordStyle::Minio)],
-            }),
-        }
+        to_value(&self.message(format))
+    }
+
+    /// Returns the text of [`EventRecord::to_message`], without building a JSON tree.
+    pub(super) fn encode(&self, format: PayloadFormat) -> Vec<u8> {
+        let mut text = Vec::with_capacity(MESSAGE_BYTES_TYPICAL);
+        // Strings and numbers can always be written to memory.
+        drop(serde_json::to_writer(&mut text, &self.message(format)));
+        text
     }
 
     /// Returns one element of `Records`.
     #[must_use]
     pub fn to_json(&self, style: RecordStyle) -> Value {
-        let requester = self.requester_for(style);
-        let mut record = json!({
-            "eventVersion": "2.1",
-            "eventSource": "aws:s3",
-            "awsRegion": self.region,
-            "eventTime": dates::iso(self.time),
-            "eventName": self.name.strip_prefix("s3:").unwrap_or(self.name),
-            "userIdentity": { "principalId": requester.principal },
-            "requestParameters": { "sourceIPAddress": requester.address },
-            // The event classes of the AWS SDKs require `x-amz-id-2`.
-            "responseElements": {
-                "x-amz-request-id": requester.request_id,
-                "x-amz-id-2": requester.request_id,
+        to_value(&self.record(style))
+    }
+
+    fn message(&self, format: PayloadFormat) -> Message<'a> {
+        match format {
+            PayloadFormat::Aws => {
+                Message { event_name: None, key: None, records: [self.record(RecordStyle::Aws)] }
+            }
+            PayloadFormat::Minio => Message {
+                event_name: Some(self.name),
+                key: Some(format!("{}/{}", self.bucket, self.key)),
+                records: [self.record(RecordStyle::Minio)],
             },
-            "s3": {
-                "s3SchemaVersion": "1.0",
-                "configurationId": self.configuration_id,
-                "bucket": {
-                    "name": self.bucket,
-                    "ownerIdentity": { "principalId": self.owner },
-                    "arn": format!("arn:aws:s3:::{}", self.bucket),
-                },
-                "object": self.object(style),
-            },
+        }
+    }
+
+    fn record(&self, style: RecordStyle) -> Record<'a> {
+        let is_minio = style != RecordStyle::Aws;
+        let (event_version, event_source, event_name) = match is_minio {
+            true => ("2.0", "minio:s3", self.name),
+            false => ("2.1", "aws:s3", self.name.strip_prefix("s3:").unwrap_or(self.name)),
+        };
+        let [principal, address, request_id, user_agent] = self.requester.map_or([""; 4], |it| {
+            [&it.principal, &it.address, &it.request_id, &it.user_agent].map(String::as_str)
         });
-        if style != RecordStyle::Aws {
-            record["eventVersion"] = json!("2.0");
-            record["eventSource"] = json!("minio:s3");
-            record["eventName"] = json!(self.name);
-            record["requestParameters"]["principalId"] = json!(requester.principal);
-            record["requestParameters"]["region"] = json!(self.region);
-            record["source"] =
-                json!({ "host": requester.address, "port": "", "userAgent": requester.user_agent });
+        // The layout of Amazon S3 has no empty fields.
+        let given = |field: &'a str| (is_minio || !field.is_empty()).then_some(field);
+        let unnamed = if self.requester.is_some() { ANONYMOUS } else { SERVICE_NAME };
+        let object = self.object(style);
+        let request_id = given(request_id).unwrap_or(&object.sequencer).to_owned();
+        Record {
+            aws_region: self.region,
+            event_name,
+            event_source,
+            event_time: dates::iso(self.time),
+            event_version,
+            request_parameters: RequestParameters {
+                principal_id: is_minio.then_some(principal),
+                region: is_minio.then_some(self.region),
+                address: given(address).unwrap_or(SERVICE_NAME),
+            },
+            response_elements: ResponseElements { host_id: request_id.clone(), request_id },
+            s3: Entity {
+                bucket: Bucket {
+                    arn: format!("arn:aws:s3:::{}", self.bucket),
+                    name: self.bucket,
+                    owner_identity: Identity { principal_id: self.owner },
+                },
+                configuration_id: self.configuration_id,
+                object,
+                s3_schema_version: "1.0",
+            },
+            source: is_minio.then_some(Source { host: address, port: "", user_agent }),
+            user_identity: Identity { principal_id: given(principal).unwrap_or(unnamed) },
         }
-        record
     }
 
-    /// Returns the requester. The layout of Amazon S3 has no empty fields.
-    fn requester_for(&self, style: RecordStyle) -> Requester {
-        let mut requester = self.requester.cloned().unwrap_or_default();
-        if style == RecordStyle::Aws {
-            let principal = if self.requester.is_some() { ANONYMOUS } else { SERVICE_NAME };
-            let fill = |field: &mut String, default: &str| {
-                if field.is_empty() {
-                    field.push_str(default);
-                }
-            };
-            fill(&mut requester.principal, principal);
-            fill(&mut requester.address, SERVICE_NAME);
-            fill(&mut requester.request_id, &format!("{:016X}", self.sequencer));
-        }
-        requester
-    }
-
-    fn object(&self, style: RecordStyle) -> Value {
+    fn object(&self, style: RecordStyle) -> Object<'a> {
         // Both services encode a space as a plus sign, as HTML forms do.
         let encoded = || percent::encode_path(self.key).replace("%20", "+");
         let key = match style {
@@ -162,24 +175,25 @@ impl<'a> EventRecord<'a> {
             RecordStyle::Minio => encoded().replace('/', "%2F"),
             RecordStyle::Listen => self.key.to_owned(),
         };
-        let mut object = json!({ "key": key, "sequencer": format!("{:016X}", self.sequencer) });
-        if !self.etag.is_empty() {
-            object["size"] = json!(self.size);
-            object["eTag"] = json!(self.etag);
+        let headers = self.headers.iter().filter(|_| style != RecordStyle::Aws);
+        let user_metadata: BTreeMap<_, _> =
+            headers.map(|(name, value)| (metadata_name(name), value.as_str())).collect();
+        let has_body = !self.etag.is_empty();
+        Object {
+            content_type: user_metadata.get("content-type").copied(),
+            e_tag: has_body.then_some(self.etag),
+            key,
+            sequencer: format!("{:016X}", self.sequencer),
+            size: has_body.then_some(self.size),
+            user_metadata,
+            version_id: self.version.map(|version| version.to_string()),
         }
-        if let Some(version) = self.version {
-            object["versionId"] = json!(version.to_string());
-        }
-        if style != RecordStyle::Aws && !self.headers.is_empty() {
-            let entry = |(name, value): &(String, String)| (metadata_name(name), json!(value));
-            let metadata: Map<String, Value> = self.headers.iter().map(entry).collect();
-            if let Some(content_type) = metadata.get("content-type") {
-                object["contentType"] = content_type.clone();
-            }
-            object["userMetadata"] = Value::Object(metadata);
-        }
-        object
     }
+}
+
+fn to_value(payload: &impl Serialize) -> Value {
+    // The conversion fails only for a map whose keys are not strings.
+    serde_json::to_value(payload).unwrap_or_default()
 }
 
 /// Returns a header name as MinIO's consumers look it up: `content-type`, but `X-Amz-Meta-Name`.
@@ -225,5 +239,8 @@ mod tests {
         let aws = record.to_message(PayloadFormat::Aws);
         assert_eq!(aws["Records"][0]["eventName"], "ObjectCreated:Put");
         assert_eq!(record.to_message(PayloadFormat::Minio)["Key"], "b/a b/c+%20é");
+        for format in [PayloadFormat::Aws, PayloadFormat::Minio] {
+            assert_eq!(record.encode(format), record.to_message(format).to_string().as_bytes());
+        }
     }
 }

@@ -70,6 +70,14 @@ fn one_change() -> Vec<Plan> {
     vec![
         plan("one seat moves", &competing_writes()),
         plan("one seat moves, put", &one_put()),
+        plan(
+            "one seat moves, its replica offers",
+            &[during(0, ahead.offered_by(3)), in_any_epoch(late)],
+        ),
+        plan(
+            "one seat moves, another replica offers",
+            &[in_any_epoch(ahead.offered_by(1)), in_any_epoch(late)],
+        ),
         with_riskiest_holders(plan(
             "one seat moves, put, read",
             &[in_any_epoch(put(2).at((3, 3))), in_any_epoch(full_read().at((4, 4)))],

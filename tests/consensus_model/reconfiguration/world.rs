@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use quorate_base::causality::HybridTime;
 use quorate_base::consensus::{
-    Accepted, Acceptor, AcceptorRequest, AcceptorResponse, Ballot, Intent, Lineage, Outcome,
+    Accepted, Acceptor, AcceptorRequest, AcceptorResponse, Ballot, Intent, Lineage, Offer, Outcome,
     PartitionVoteState, Proposer, RegisterValue, Request, RetryMode, Step, VoteMemory, majority,
 };
 use quorate_base::reconfiguration::{
@@ -86,6 +86,8 @@ struct InFlightRequest {
     epoch: usize,
     /// A bit mask of the nodes that have not received the request yet.
     pending: u8,
+    /// The offer, if the request is valid only on a node that holds its base.
+    offer: Option<Offer>,
 }
 
 /// A snapshot of a source replica that has not been merged yet.
@@ -294,7 +296,12 @@ impl Plan {
                     assignments.owners.iter().map(|assignment| bit(node_index(assignment.node)));
                 let reach = planned.reach & !self.dead;
                 let pending = replicas.fold(0, |mask, replica| mask | replica) & reach;
-                client.sent.push(InFlightRequest { request_message, epoch: client.epoch, pending });
+                client.sent.push(InFlightRequest {
+                    request_message,
+                    epoch: client.epoch,
+                    pending,
+                    offer: None,
+                });
             }
             Step::Done(outcome) => client.stage = Stage::Finished(outcome),
             Step::Wait => {}
@@ -334,7 +341,7 @@ impl Plan {
     fn deliver(&self, state: &mut ModelState, op: usize, sent: usize, to: usize) -> Option<()> {
         let client = Arc::make_mut(&mut state.clients[op]);
         client.sent[sent].pending &= !bit(to);
-        let InFlightRequest { request_message, epoch, .. } = client.sent[sent].clone();
+        let InFlightRequest { request_message, epoch, offer, .. } = client.sent[sent].clone();
         let is_current_epoch = epoch == client.epoch;
         let assignments = Arc::clone(&state.assignments[epoch]);
         let before = Arc::clone(&state.nodes[to]);
@@ -354,6 +361,11 @@ impl Plan {
                 _ => return None,
             }
         }
+        if let (Some(offer), Request::Accept { ballot, .. }) = (&offer, &request_message.request)
+            && !at.acceptor.admits_offer(&self.rules(), &vote_state, *ballot, offer.base())
+        {
+            return None;
+        }
         // A joining replica stores the value but abstains from voting.
         let response =
             at.acceptor.handle(&self.rules(), &vote_state, request_message).into_answer();
@@ -365,7 +377,20 @@ impl Plan {
         if let Stage::Running(coordinator) = &mut client.stage
             && is_current_epoch
         {
+            let request = &mut client.sent[sent];
+            if let Some(mut offer) = offer.filter(|_| !rejected) {
+                // The other peer now receives the value whether or not it declines the offer.
+                offer.record_response(&response);
+                let released = offer.release(&self.rules()).into_iter().map(node_index);
+                request.pending |= released.map(bit).sum::<u8>();
+                request.offer = None;
+            }
             let step = coordinator.handle(node(to as u8 + 1), response);
+            if self.operations[op].op.start == Start::Offer(to as u8 + 1)
+                && let Some((offer, accept)) = coordinator.offer()
+            {
+                (request.request_message, request.offer) = (accept, Some(offer));
+            }
             self.execute_step(state, op, step);
         }
         Some(())

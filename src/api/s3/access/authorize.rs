@@ -32,6 +32,7 @@ use super::caller::Caller;
 use super::context::{AccessContext, ObjectState};
 use super::permission::{Action, Requirement, requirement};
 use super::upload_creation::UploadCreation;
+use quorate_network::http::HeaderLookup as _;
 
 /// The `Via` header of the requests that the website endpoint makes. A client that sends it learns
 /// only what the website would tell it.
@@ -404,7 +405,7 @@ fn new_object(registry: &Registry, context: &AccessContext) -> Result<ObjectSett
     for (action, names) in
         [(Action::RetainNewObject, &RETENTION_HEADERS[..]), (Action::HoldNewObject, &[HOLD_HEADER])]
     {
-        if names.iter().any(|name| headers.contains_key(*name)) {
+        if names.iter().any(|name| headers.has(name)) {
             context.check(action, ObjectState::Unread)?;
         }
     }

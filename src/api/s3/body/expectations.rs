@@ -10,6 +10,7 @@ use super::digests;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::Request;
 use quorate_catalog::ChecksumAlgorithm;
+use quorate_network::http::HeaderLookup as _;
 use quorate_network::signature::Payload;
 
 /// The kind of body that an operation expects.
@@ -118,7 +119,7 @@ fn decoded_length(request: &Request, payload: &Payload) -> Result<Option<u64>, S
         Payload::Chunked { .. } => "x-amz-decoded-content-length",
         Payload::Signed(_) | Payload::Unsigned => "content-length",
     };
-    let Some(text) = request.headers.get(name) else { return Ok(None) };
+    let Some(text) = request.headers.first(name) else { return Ok(None) };
     let text = text.to_str().unwrap_or_default();
     let plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let length = text.parse().ok().filter(|_| plain);
@@ -127,7 +128,7 @@ fn decoded_length(request: &Request, payload: &Payload) -> Result<Option<u64>, S
 }
 
 fn content_md5(request: &Request) -> Result<Option<[u8; 16]>, S3Error> {
-    let Some(value) = request.headers.get("content-md5") else { return Ok(None) };
+    let Some(value) = request.headers.first("content-md5") else { return Ok(None) };
     let raw = STANDARD.decode(value.as_bytes()).unwrap_or_default();
     let md5 = <[u8; 16]>::try_from(raw).map_err(|_| S3Error::new(Code::InvalidDigest))?;
     Ok(Some(md5))
@@ -144,7 +145,7 @@ fn header_checksum(request: &Request) -> Result<Option<(ChecksumAlgorithm, Vec<u
     let mut found = None;
     for algorithm in ChecksumAlgorithm::ALL {
         let name = digests::header_name(algorithm);
-        for value in request.headers.get_all(name) {
+        for value in request.headers.every(name) {
             let raw = digests::decode_checksum(algorithm, value.to_str().unwrap_or_default());
             let invalid = || {
                 let message = format!("Value for {name} header is invalid.");
@@ -163,7 +164,7 @@ fn trailer_algorithm(
     request: &Request,
     payload: &Payload,
 ) -> Result<Option<ChecksumAlgorithm>, S3Error> {
-    let Some(value) = request.headers.get("x-amz-trailer") else { return Ok(None) };
+    let Some(value) = request.headers.first("x-amz-trailer") else { return Ok(None) };
     let name = value.to_str().unwrap_or_default().trim();
     if !matches!(payload, Payload::Chunked { trailers: true, .. }) {
         return Err(S3Error::with(

@@ -16,6 +16,7 @@ use ring::digest;
 use super::chunked::{Decoder, Step, TrailerPolicy};
 use super::digests::{self, Digests};
 use super::expectations::BodyExpectations;
+use super::regroup::Regrouper;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::metrics;
 use quorate_access::rate_limit::Pacer;
@@ -73,6 +74,8 @@ pub(crate) struct IncomingBody {
     body: Body,
     framing: Framing,
     declared: BodyExpectations,
+    /// The buffer for whole chunks, if the caller has requested them.
+    regrouper: Option<Box<Regrouper>>,
     digests: Option<Digests>,
     sha256: Option<(digest::Context, [u8; 32])>,
     decoded_bytes: u64,
@@ -113,6 +116,7 @@ impl IncomingBody {
             body,
             framing,
             declared,
+            regrouper: None,
             digests,
             sha256,
             decoded_bytes,
@@ -178,6 +182,22 @@ impl IncomingBody {
         }
     }
 
+    /// Returns the next decoded piece, after counting and pacing it.
+    async fn next_piece(&mut self) -> Result<Option<Bytes>, BodyError> {
+        if self.ended {
+            return Ok(None);
+        }
+        let data = self.next_decoded().await?;
+        match &data {
+            Some(data) => self.record_data(data)?,
+            None => self.ended = true,
+        }
+        if let (Some(pacer), Some(data)) = (&mut self.pacer, &data) {
+            pacer.pass(data.len() as u64).await;
+        }
+        Ok(data)
+    }
+
     fn record_data(&mut self, data: &Bytes) -> Result<(), BodyError> {
         self.decoded_bytes += data.len() as u64;
         let length_max = self.declared.sizes.as_ref().map_or(BODY_BYTES_MAX, |sizes| *sizes.end());
@@ -186,9 +206,6 @@ impl IncomingBody {
         }
         if self.declared.length.is_some_and(|length| self.decoded_bytes > length) {
             return Err(S3Error::new(Code::IncompleteBody).into_body_error());
-        }
-        if let Some(digests) = &mut self.digests {
-            digests.update(data);
         }
         metrics::BYTES_IN.inc_by(data.len() as u64);
         if let Some(traffic) = &self.traffic {
@@ -259,17 +276,24 @@ impl BodySource for IncomingBody {
         self.declared.length
     }
 
+    fn prefer_chunks_of(&mut self, bytes: usize) {
+        self.regrouper.get_or_insert_with(|| Box::new(Regrouper::new(bytes)));
+    }
+
     async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
-        if self.ended {
-            return Ok(None);
-        }
-        let data = self.next_decoded().await?;
-        match &data {
-            Some(data) => self.record_data(data)?,
-            None => self.ended = true,
-        }
-        if let (Some(pacer), Some(data)) = (&mut self.pacer, &data) {
-            pacer.pass(data.len() as u64).await;
+        let data = loop {
+            if let Some(chunk) = self.regrouper.as_deref_mut().and_then(Regrouper::pop) {
+                break Some(chunk);
+            }
+            let piece = self.next_piece().await?;
+            match (&mut self.regrouper, piece) {
+                (None, piece) => break piece,
+                (Some(regrouper), None) => break regrouper.flush(),
+                (Some(regrouper), Some(piece)) => regrouper.push(piece),
+            }
+        };
+        if let (Some(digests), Some(data)) = (&mut self.digests, &data) {
+            digests.update(data);
         }
         Ok(data)
     }
@@ -502,5 +526,21 @@ mod tests {
         assert_eq!(upload(3, 1, 25).await, Err(Code::RequestTimeout));
         assert_eq!(upload(20, 32 << 10, 25).await, Ok(20 * (32 << 10)));
         assert_eq!(upload(1, 32 << 10, 31).await, Err(Code::RequestTimeout));
+    }
+
+    #[tokio::test]
+    async fn a_regrouped_body_has_whole_chunks_and_the_same_digest() {
+        let sent: Vec<u8> = (0..=250).cycle().take(66_000).collect();
+        for chunk_bytes in [300, 1_000, 4_096, 33_000, 100_000] {
+            let mut body = incoming(Payload::Unsigned, declared(66_000), &sent);
+            body.prefer_chunks_of(chunk_bytes);
+
+            for expected in sent.chunks(chunk_bytes) {
+                assert_eq!(body.next().await.unwrap().unwrap(), expected, "{chunk_bytes}");
+            }
+
+            assert_eq!(body.next().await.unwrap(), None);
+            assert_eq!(body.verify().unwrap().md5.digest(), quorate_base::codec::Md5::of(&sent));
+        }
     }
 }

@@ -2,15 +2,17 @@
 //! checksums and signatures that the client declared, without buffering the body.
 //!
 //! # Invariants
-//! 1. A body holds at most one socket buffer and one bounded framing line in memory, regardless of
-//!    the lengths that the client declares.
+//! 1. A body holds at most one socket buffer, one stored chunk and one bounded framing line in
+//!    memory, regardless of the lengths that the client declares.
 //! 2. `verify` succeeds only if the length, digests, chunk signatures and trailers all match.
-//! 3. The returned buffers are slices of the socket buffers. No data is copied.
+//! 3. The returned buffers are slices of the socket buffers. Data is copied only if the caller
+//!    requests chunks, which it would otherwise assemble itself.
 
 mod chunked;
 mod digests;
 mod expectations;
 mod incoming;
+mod regroup;
 
 pub(crate) use digests::{
     Digests, element_name, header_name, name as algorithm_name, parse as parse_algorithm,

@@ -4,6 +4,7 @@ use http::HeaderMap;
 
 use crate::s3::error::{Code, S3Error};
 use crate::s3::xml::{self, Element, Schema, Xml};
+use quorate_network::http::HeaderLookup as _;
 use quorate_registry::settings::{Acl, CannedAcl, Grant, Grantee, Ownership, Permission};
 use quorate_registry::{BucketRecord, OwnerId, Registry};
 
@@ -66,14 +67,14 @@ impl RequestedAcl {
     pub(crate) fn from_headers(headers: &HeaderMap) -> Result<Self, S3Error> {
         let mut grants = Vec::new();
         for (name, permission) in GRANTS {
-            for value in headers.get_all(name) {
+            for value in headers.every(name) {
                 let text = value.to_str().unwrap_or_default();
                 for grantee in text.split(',') {
                     grants.push((parse_grantee(name, grantee.trim())?, permission));
                 }
             }
         }
-        let Some(canned) = headers.get(CANNED) else {
+        let Some(canned) = headers.first(CANNED) else {
             return check_count(grants).map(|grants| match grants.is_empty() {
                 true => Self::Unspecified,
                 false => Self::Grants(grants),

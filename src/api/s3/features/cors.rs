@@ -30,11 +30,12 @@ impl CrossOriginRequest {
     /// Extracts the CORS attributes of `request`. Returns `None` if it has no bucket or no `Origin`
     /// header.
     pub(crate) fn from_request(request: &Request) -> Option<Self> {
+        let origin = request.header("origin")?.to_owned();
         let requested = request.header(REQUEST_HEADERS_HEADER).filter(|_| is_preflight(request));
         let headers = requested.unwrap_or_default().split(',').map(str::trim);
         Some(Self {
             bucket: request.bucket.clone()?,
-            origin: request.header("origin")?.to_owned(),
+            origin,
             method: request
                 .header(REQUEST_METHOD_HEADER)
                 .unwrap_or(request.method.as_str())

@@ -12,7 +12,7 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use quorate_base::cipher::WrappingKey;
 use quorate_base::codec::Md5;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, boxed_future};
 use quorate_catalog::{
     Encryption, EncryptionError, KmsAttributes, KmsError, MasterKeyRef, NewEncryption,
 };
@@ -21,6 +21,7 @@ use quorate_registry::KeyName;
 use quorate_registry::settings::{DefaultEncryption, DefaultKey};
 
 use super::kms::{self, BUCKET_KEY, CONTEXT, KEY_ID, key_name};
+use quorate_network::http::HeaderLookup as _;
 
 /// The header that selects SSE-S3 or SSE-KMS.
 pub(crate) const METHOD: &str = "x-amz-server-side-encryption";
@@ -113,7 +114,7 @@ impl CustomerKeyHeaders {
 /// Returns `InvalidArgument` if the headers are invalid or conflict.
 fn requested_encryption(request: &Request) -> Result<Option<NewEncryption>, S3Error> {
     let (method, key_id) = (request.header(METHOD), request.header(KEY_ID));
-    if request.headers.contains_key(CONTEXT) && method != Some(SSE_KMS) {
+    if request.headers.has(CONTEXT) && method != Some(SSE_KMS) {
         let message =
             "An encryption context requires the header x-amz-server-side-encryption: aws:kms";
         return Err(S3Error::argument(CONTEXT, "", message));
@@ -197,7 +198,9 @@ pub(crate) async fn for_copy(
     if matches!(requested, NewEncryption::Client(_)) {
         check_customer_keys_allowed(call)?;
     }
-    let mut encryption = call.catalog().new_encryption(call.bucket()?, key, &requested).await?;
+    let bucket = call.bucket()?;
+    let mut encryption =
+        boxed_future(|| call.catalog().new_encryption(bucket, key, &requested)).await?;
     if matches!(requested, NewEncryption::Named(_)) {
         encryption = encryption.with_kms_attributes(attributes)?;
     }
@@ -347,7 +350,8 @@ pub(crate) async fn unwrap_key(
     }
     let customer_key = customer_key.parse(&call.request)?;
     let bucket = permit.bucket_for_lookup();
-    Ok(call.catalog().open_key(bucket, key, encryption, customer_key.as_ref()).await?)
+    Ok(boxed_future(|| call.catalog().open_key(bucket, key, encryption, customer_key.as_ref()))
+        .await?)
 }
 
 /// Returns the request headers that select this encryption, excluding any customer-provided key.
@@ -376,7 +380,7 @@ pub(crate) fn headers(
     if let Some(kms) = encryption.kms_attributes() {
         headers.extend(kms.bucket_key.map(|flag| (BUCKET_KEY, flag.to_string())));
         // AWS returns the context only in the response to the request that sets it.
-        let sets_context = request.headers.contains_key(CONTEXT) && !request.query.has("uploadId");
+        let sets_context = request.headers.has(CONTEXT) && !request.query.has("uploadId");
         let context = kms.context.as_ref().filter(|_| sets_context);
         headers.extend(context.map(|context| (CONTEXT, context.clone())));
     }
@@ -402,7 +406,7 @@ pub(crate) fn reject_unused_headers(
     let repeats = matches!(operation, Operation::CompleteMultipartUpload(_));
     let write_header =
         [METHOD, KEY_ID, BUCKET_KEY, CONTEXT].into_iter().filter(|_| !creates_object && !repeats);
-    let write_header = write_header.into_iter().find(|name| request.headers.contains_key(*name));
+    let write_header = write_header.into_iter().find(|name| request.headers.has(name));
     let object_key_header = || {
         OBJECT_KEY_HEADERS
             .first_present(request)

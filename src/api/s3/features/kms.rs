@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::Request;
 use quorate_catalog::{KmsAttributes, is_managed_key_id, key_name_of_id};
+use quorate_network::http::HeaderLookup as _;
 use quorate_registry::KeyName;
 
 /// The header that names the key.
@@ -76,7 +77,7 @@ pub(crate) fn context_pairs(encoded: &str) -> Result<BTreeMap<String, String>, S
 /// an absent header.
 fn ascii_header<'a>(request: &'a Request, name: &str) -> Result<Option<&'a str>, S3Error> {
     let invalid = |_| S3Error::argument(name, "", format!("The header '{name}' must be ASCII."));
-    request.headers.get(name).map(|value| value.to_str().map_err(invalid)).transpose()
+    request.headers.first(name).map(|value| value.to_str().map_err(invalid)).transpose()
 }
 
 /// Parses the SSE-KMS attributes from the request headers.

@@ -5,6 +5,7 @@ use http::HeaderMap;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::percent;
 use crate::s3::xml::{self, Element, Schema, Xml};
+use quorate_network::http::HeaderLookup as _;
 use quorate_registry::settings::{InvalidTag, Tags};
 
 /// Maximum number of tags on an object, as in AWS.
@@ -25,7 +26,7 @@ pub(crate) const HEADER: &str = "x-amz-tagging";
 /// # Errors
 /// Returns `InvalidArgument` if the format is invalid, or `InvalidTag`.
 pub(crate) fn from_header(headers: &HeaderMap) -> Result<Tags, S3Error> {
-    let Some(value) = headers.get(HEADER) else { return Ok(Tags::default()) };
+    let Some(value) = headers.first(HEADER) else { return Ok(Tags::default()) };
     let text = value.to_str().unwrap_or("(not ASCII)");
     let malformed = || {
         let message = "The header 'x-amz-tagging' shall be encoded as UTF-8 then URLEncoded URL \

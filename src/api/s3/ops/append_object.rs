@@ -14,6 +14,7 @@ use crate::s3::request::headers::{CLASS_HEADER, WRITE_OFFSET_HEADER};
 use quorate_catalog::{AppendError, NewObject, ObjectRecord, PutReceipt, WriteCondition};
 
 use super::put_object::PutObject;
+use quorate_network::http::HeaderLookup as _;
 
 /// The response header that reports the object's size, which is the offset of the next append.
 pub(super) const OBJECT_SIZE_HEADER: &str = "x-amz-object-size";
@@ -23,7 +24,7 @@ pub(super) const OBJECT_SIZE_HEADER: &str = "x-amz-object-size";
 /// # Errors
 /// Returns `InvalidArgument` unless the value is a decimal number of bytes.
 pub(super) fn write_offset(request: &Request) -> Result<Option<u64>, S3Error> {
-    let Some(value) = request.headers.get(WRITE_OFFSET_HEADER) else { return Ok(None) };
+    let Some(value) = request.headers.first(WRITE_OFFSET_HEADER) else { return Ok(None) };
     let text = value.to_str().unwrap_or_default();
     match text.parse() {
         Ok(offset) if !text.starts_with('+') => Ok(Some(offset)),

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use futures_util::{StreamExt as _, stream};
-use http::StatusCode;
+use http::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_TYPE};
+use http::{HeaderValue, StatusCode};
 
 use crate::s3::access::authorize::Permit;
 use crate::s3::access::caller::Caller;
@@ -21,7 +22,7 @@ use crate::s3::request::conditions::{self, ConditionResult};
 use crate::s3::request::headers::CLASS_HEADER;
 use crate::s3::request::range::{self, RequestedRange};
 use quorate_base::env::log;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, boxed_future};
 use quorate_catalog::{BucketTraffic, Checksum, DeliveryState, ObjectReader, ObjectRecord};
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};
@@ -93,7 +94,7 @@ impl GetObject {
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let permit = call.access.target()?;
         if self.needs_parts() {
-            Box::pin(permit.fetch_from_origin(call.catalog(), &self.key)).await?;
+            boxed_future(|| permit.fetch_from_origin(call.catalog(), &self.key)).await?;
         }
         let mut reader = permit.open(call.catalog(), &self.key).await?;
         let found = (permit, &self.key);
@@ -156,7 +157,7 @@ impl GetObject {
         self.add_object_headers(&mut reply, record, permit);
         encryption::add_headers(&mut reply, record.encryption.as_deref(), &call.request);
         let Range { start, end } = selection.range;
-        reply::set(&mut reply, "content-length", &(end - start).to_string());
+        reply.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(end - start));
         if selection.status == StatusCode::PARTIAL_CONTENT {
             let text = format!("bytes {start}-{}/{}", end - 1, record.size);
             reply::set(&mut reply, "content-range", &text);
@@ -185,13 +186,13 @@ impl GetObject {
     }
 
     fn add_object_headers(&self, reply: &mut Reply, record: &ObjectRecord, permit: &Permit) {
-        reply::set(reply, "content-type", "binary/octet-stream");
+        reply.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("binary/octet-stream"));
         for (name, value) in &record.headers {
             reply::set_stored(reply, name, value);
         }
         reply::etag(reply, &record.etag);
         reply::last_modified(reply, record.modified);
-        reply::set(reply, "accept-ranges", "bytes");
+        reply.headers_mut().insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
         if !record.class.is_standard() {
             reply::set(reply, CLASS_HEADER, record.class.told().name());
         }

@@ -10,7 +10,7 @@ use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::request::conditions;
 use crate::s3::request::headers;
-use quorate_base::types::Key;
+use quorate_base::types::{Key, boxed_future};
 use quorate_catalog::{NewObject, PutReceipt, WriteCondition};
 
 use super::append_object::{self, OBJECT_SIZE_HEADER};
@@ -48,7 +48,9 @@ impl PutObject {
         let (bucket, write_offset) = (call.bucket()?, self.write_offset);
         let receipt = match write_offset {
             None => self.store(&call, body).await?,
-            Some(offset) => Box::pin(append_object::append(self, offset, &call, body)).await?,
+            Some(offset) => {
+                boxed_future(|| append_object::append(self, offset, &call, body)).await?
+            }
         };
         let name = if call.request.form.is_some() { "Post" } else { "Put" };
         call.announce_write(name, &receipt.head);

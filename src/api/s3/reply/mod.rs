@@ -20,6 +20,15 @@ use quorate_cluster::tables::ServiceLevel;
 /// The HTTP response of an operation.
 pub(crate) type Reply = Response<Body>;
 
+/// The header that carries [`RequestIds::request`].
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
+/// The header that carries [`RequestIds::host`].
+pub(crate) const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
+/// The header that reports the consistency level.
+pub(crate) const LEVEL: HeaderName = HeaderName::from_static(headers::LEVEL_HEADER);
+/// The number of headers for which a response has space from the start. A plain GET has eight.
+const HEADERS_EXPECTED: usize = 12;
+
 /// The two IDs that identify a request.
 #[derive(Clone, Debug)]
 pub(crate) struct RequestIds {
@@ -40,6 +49,7 @@ impl RequestIds {
 /// Returns a response without a body.
 pub(crate) fn empty(status: StatusCode) -> Reply {
     let mut reply = Response::new(Body::empty());
+    reply.headers_mut().reserve(HEADERS_EXPECTED);
     *reply.status_mut() = status;
     reply
 }
@@ -66,9 +76,16 @@ pub(crate) fn json(text: String) -> Reply {
 
 /// Sets a header. An invalid name or value is silently skipped.
 pub(crate) fn set(reply: &mut Reply, name: &str, value: &str) {
-    let pair = (HeaderName::try_from(name), HeaderValue::from_bytes(value.as_bytes()));
-    let (Ok(name), Ok(value)) = pair else { return };
-    reply.headers_mut().insert(name, value);
+    if let Ok(name) = HeaderName::try_from(name) {
+        insert(reply, name, value);
+    }
+}
+
+/// Works like [`set`] for a name that needs no parsing.
+pub(crate) fn insert(reply: &mut Reply, name: HeaderName, value: &str) {
+    if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
+        reply.headers_mut().insert(name, value);
+    }
 }
 
 /// Sets a header that was stored with an object, restoring its original bytes.
@@ -81,7 +98,7 @@ pub(crate) fn set_stored(reply: &mut Reply, name: &str, value: &str) {
 
 /// Sets the headers that report the consistency level, and whether a replica was unavailable.
 pub(crate) fn served(reply: &mut Reply, served: ServiceLevel) {
-    set(reply, "x-quorate-level", &served.level.to_string());
+    insert(reply, LEVEL, &served.level.to_string());
     if served.degraded {
         set(reply, "x-quorate-degraded", "true");
     }
@@ -94,12 +111,12 @@ pub(crate) fn location(request: &Request) -> String {
 
 /// Sets the `ETag` header, adding the quotes.
 pub(crate) fn etag(reply: &mut Reply, value: &str) {
-    set(reply, "etag", &format!("\"{value}\""));
+    insert(reply, header::ETAG, &["\"", value, "\""].concat());
 }
 
 /// Sets the `Last-Modified` header.
 pub(crate) fn last_modified(reply: &mut Reply, time: UnixMillis) {
-    set(reply, "last-modified", &dates::http(time));
+    insert(reply, header::LAST_MODIFIED, &dates::http(time));
 }
 
 /// Sets the `x-amz-checksum-*` headers, including the checksum type.

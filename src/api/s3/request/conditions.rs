@@ -6,6 +6,7 @@ use http::HeaderMap;
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
 use quorate_catalog::{ExpectedAttributes, ObjectRecord, WriteCondition};
+use quorate_network::http::HeaderLookup as _;
 
 /// The result of evaluating the conditional headers against an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,12 +57,12 @@ pub(crate) fn evaluate_copy_source(headers: &HeaderMap, record: &ObjectRecord) -
 /// Returns whether a copy has any condition on its source.
 pub(crate) fn has_copy_source(headers: &HeaderMap) -> bool {
     let HeaderNames { matches, none_match, modified, unmodified } = COPY_SOURCE;
-    [matches, none_match, modified, unmodified].iter().any(|name| headers.contains_key(*name))
+    [matches, none_match, modified, unmodified].iter().any(|name| headers.has(name))
 }
 
 /// Returns whether the `Range` header applies, given `If-Range`.
 pub(crate) fn range_applies(headers: &HeaderMap, record: &ObjectRecord) -> bool {
-    let Some(value) = headers.get("if-range").and_then(|value| value.to_str().ok()) else {
+    let Some(value) = headers.first("if-range").and_then(|value| value.to_str().ok()) else {
         return true;
     };
     match dates::parse_http(value) {
@@ -72,7 +73,7 @@ pub(crate) fn range_applies(headers: &HeaderMap, record: &ObjectRecord) -> bool 
 }
 
 fn evaluate(headers: &HeaderMap, record: &ObjectRecord, names: &HeaderNames) -> ConditionResult {
-    let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    let text = |name: &str| headers.first(name).map(|value| value.to_str().unwrap_or_default());
     // An invalid date is ignored (RFC 9110 §13.1.3).
     let date = |name: &str| text(name).and_then(dates::parse_http);
     let modified = dates::seconds(record.modified);
@@ -96,9 +97,9 @@ fn evaluate(headers: &HeaderMap, record: &ObjectRecord, names: &HeaderNames) -> 
 /// Returns `NotImplemented` for a date condition, which writes cannot enforce, or for a combination
 /// of conditions.
 pub(crate) fn parse_write(headers: &HeaderMap) -> Result<WriteCondition, S3Error> {
-    let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    let text = |name: &str| headers.first(name).map(|value| value.to_str().unwrap_or_default());
     for name in ["if-modified-since", "if-unmodified-since"] {
-        if headers.contains_key(name) {
+        if headers.has(name) {
             return Err(S3Error::unsupported_condition(name));
         }
     }
@@ -118,7 +119,7 @@ pub(crate) fn parse_write(headers: &HeaderMap) -> Result<WriteCondition, S3Error
 /// # Errors
 /// Returns the same errors as [`parse_write`], or `InvalidArgument` for an invalid size or date.
 pub(crate) fn parse_delete(headers: &HeaderMap) -> Result<WriteCondition, S3Error> {
-    let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
+    let text = |name: &str| headers.first(name).map(|value| value.to_str().unwrap_or_default());
     let (size, modified) = (text("x-amz-if-match-size"), text("x-amz-if-match-last-modified-time"));
     if size.is_some() || modified.is_some() {
         return match_attributes(text("if-match"), size, modified);

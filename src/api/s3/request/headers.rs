@@ -7,6 +7,7 @@ use crate::s3::features::encryption;
 use crate::s3::request::{Request, SIGNATURE_PARAMETERS};
 use quorate_catalog::NewObject;
 use quorate_cluster::tables::{Level, ParseLevelError};
+use quorate_network::http::HeaderLookup as _;
 use quorate_registry::MAX_REPLICATION_FACTOR;
 use quorate_registry::settings::StorageClass;
 
@@ -184,9 +185,12 @@ const EMPTY_IS_ABSENT: [&str; 23] = [
 /// Removes the headers in [`EMPTY_IS_ABSENT`] that are empty. Call this only after verifying the
 /// signature, which covers them.
 pub(crate) fn remove_empty(headers: &mut HeaderMap) {
+    let is_empty = |value: &HeaderValue| value.as_bytes().trim_ascii().is_empty();
+    if !headers.values().any(is_empty) {
+        return;
+    }
     for name in EMPTY_IS_ABSENT {
-        let mut values = headers.get_all(name).iter();
-        if values.all(|value| value.as_bytes().trim_ascii().is_empty()) {
+        if headers.get_all(name).iter().all(is_empty) {
             headers.remove(name);
         }
     }
@@ -198,6 +202,7 @@ pub(crate) fn remove_empty(headers: &mut HeaderMap) {
 /// # Errors
 /// Returns `NotImplemented` or `InvalidArgument` with the name of the header.
 pub(crate) fn reject_unsupported(request: &Request) -> Result<(), S3Error> {
+    let has_repeats = request.headers.len() > request.headers.keys_len();
     for (name, value) in &request.headers {
         let name = name.as_str();
         if name.starts_with("x-quorate-")
@@ -210,7 +215,7 @@ pub(crate) fn reject_unsupported(request: &Request) -> Result<(), S3Error> {
         }
         let value = value.to_str().unwrap_or_default();
         let may_repeat = name.starts_with("x-amz-checksum-") || name == "x-amz-object-attributes";
-        if !may_repeat && request.headers.get_all(name).iter().nth(1).is_some() {
+        if has_repeats && !may_repeat && request.headers.get_all(name).iter().nth(1).is_some() {
             let message = format!("The header {name} must not appear more than once.");
             let value = if encryption::is_secret(name) { "" } else { value };
             return Err(S3Error::argument(name, value, message));
@@ -241,7 +246,7 @@ pub(crate) const REPLICATION_FACTOR_HEADER: &str = "x-quorate-n";
 /// # Errors
 /// Returns `InvalidArgument` if the value is not a valid level.
 pub(crate) fn level(headers: &HeaderMap) -> Result<Option<Level>, S3Error> {
-    let Some(value) = headers.get(LEVEL_HEADER) else { return Ok(None) };
+    let Some(value) = headers.first(LEVEL_HEADER) else { return Ok(None) };
     let text = value.to_str().unwrap_or_default();
     let invalid = |error: ParseLevelError| S3Error::argument(LEVEL_HEADER, text, error.to_string());
     text.parse().map(Some).map_err(invalid)
@@ -252,7 +257,7 @@ pub(crate) fn level(headers: &HeaderMap) -> Result<Option<Level>, S3Error> {
 /// # Errors
 /// Returns `InvalidArgument` unless the value is between 1 and [`MAX_REPLICATION_FACTOR`].
 pub(crate) fn replication_factor(headers: &HeaderMap) -> Result<Option<u8>, S3Error> {
-    let Some(value) = headers.get(REPLICATION_FACTOR_HEADER) else { return Ok(None) };
+    let Some(value) = headers.first(REPLICATION_FACTOR_HEADER) else { return Ok(None) };
     let text = value.to_str().unwrap_or_default();
     match text.parse::<u8>() {
         Ok(n) if (1..=MAX_REPLICATION_FACTOR).contains(&n) => Ok(Some(n)),
@@ -274,7 +279,7 @@ const CONDITIONS: [&str; 4] =
 /// # Errors
 /// Returns `NotImplemented` with the name of the header.
 pub(crate) fn reject_conditions(request: &Request) -> Result<(), S3Error> {
-    match CONDITIONS.iter().find(|name| request.headers.contains_key(**name)) {
+    match CONDITIONS.iter().find(|name| request.headers.has(name)) {
         Some(name) => Err(S3Error::unsupported_condition(name)),
         None => Ok(()),
     }
@@ -288,7 +293,7 @@ pub(crate) const CLASS_HEADER: &str = "x-amz-storage-class";
 /// # Errors
 /// Returns `InvalidStorageClass` if the class is unknown.
 pub(crate) fn class(headers: &HeaderMap) -> Result<Option<StorageClass>, S3Error> {
-    let Some(value) = headers.get(CLASS_HEADER) else { return Ok(None) };
+    let Some(value) = headers.first(CLASS_HEADER) else { return Ok(None) };
     let text = value.to_str().unwrap_or_default();
     let invalid = |_| S3Error::new(Code::InvalidStorageClass).detail("StorageClassRequested", text);
     text.parse().map(Some).map_err(invalid)
@@ -308,7 +313,7 @@ const REDIRECT_LOCATION_BYTES_MAX: usize = 2048;
 /// # Errors
 /// Returns `InvalidRedirectLocation` if the value is too long, or is neither a path nor an HTTP URL.
 pub(crate) fn redirect_location(headers: &HeaderMap) -> Result<Option<(String, String)>, S3Error> {
-    let Some(value) = headers.get(REDIRECT_LOCATION_HEADER) else { return Ok(None) };
+    let Some(value) = headers.first(REDIRECT_LOCATION_HEADER) else { return Ok(None) };
     if value.len() > REDIRECT_LOCATION_BYTES_MAX {
         let message = format!(
             "The length of website redirect location cannot exceed {REDIRECT_LOCATION_BYTES_MAX} \
@@ -368,6 +373,9 @@ fn text(value: &HeaderValue) -> String {
 /// Converts a value stored by [`new_object`] back to a header value. Returns `None` if it is not a
 /// valid header value.
 pub(crate) fn value(text: &str) -> Option<HeaderValue> {
+    if text.is_ascii() {
+        return HeaderValue::from_str(text).ok();
+    }
     let bytes = text.chars().map(|c| u8::try_from(u32::from(c)).ok()).collect::<Option<Vec<u8>>>();
     HeaderValue::from_bytes(&bytes.unwrap_or_else(|| text.as_bytes().to_vec())).ok()
 }

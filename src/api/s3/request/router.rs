@@ -3,6 +3,7 @@
 
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::Request;
+use quorate_network::http::HeaderLookup as _;
 use quorate_sync::bucket_replication::exact::QUERY_PARAMETER;
 
 /// The result of routing. Every variant except the last two is an operation.
@@ -291,7 +292,7 @@ fn setting_route(method: &str, sub: &str) -> Route {
 }
 
 fn object_route(request: &Request, method: &str, sub: Option<&str>) -> Route {
-    let is_copy = request.headers.contains_key("x-amz-copy-source");
+    let is_copy = request.headers.has("x-amz-copy-source");
     match (method, sub) {
         ("GET", None) => Route::GetObject,
         // This is GetPart, which reads the data of a part and is not supported.

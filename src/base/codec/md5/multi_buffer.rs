@@ -95,22 +95,32 @@ impl SharedMd5 {
         }
         self.input.pending.lock().push_back(piece.clone());
         let share = self.lane_group.share();
-        while self.input.pending.lock().exceeds(share) && self.hash_batch() {}
+        let is_full = || self.input.pending.lock().exceeds(share);
+        while is_full() {
+            let md5 = self.input.md5.lock();
+            // The previous holder of the lock may have hashed enough.
+            if !is_full() || !self.hash_batch(md5) {
+                break;
+            }
+        }
     }
 
     /// Returns the digest of the input. Calling this method later gives other threads more time to
     /// hash the buffered data.
     #[must_use]
     pub fn digest(&self) -> [u8; 16] {
-        while self.lanes.is_some() && self.hash_batch() {}
+        while self.lanes.is_some() && self.hash_batch(self.input.md5.lock()) {}
         self.input.md5.lock().clone().finish()
     }
 
     /// Hashes one batch of this input and of other inputs. Returns false when this input has no
     /// buffered data left.
-    fn hash_batch(&self) -> bool {
+    ///
+    /// The caller locks this input first. While it waits for that lock, the holder has usually also
+    /// locked the other inputs, so a selection at that time would leave the lanes empty.
+    fn hash_batch(&self, md5: MutexGuard<'_, Md5>) -> bool {
         let others = self.lane_group.select_others(&self.input);
-        let mut own = Lane::of(&self.input, self.input.md5.lock());
+        let mut own = Lane::of(&self.input, md5);
         let others = others.iter().filter_map(|input| Some(Lane::of(input, input.md5.try_lock()?)));
         let mut others: Vec<Lane<'_>> = others.collect();
         let (mut remaining, was_alone) = (BATCH_BLOCKS, others.is_empty());
@@ -383,5 +393,23 @@ mod tests {
         assert!(
             inputs.iter().all(|input| input.input.pending.lock().bytes <= GROUP_BUDGET_BYTES / 128)
         );
+    }
+
+    #[test]
+    fn thread_that_waited_for_its_input_fills_the_other_lanes() {
+        let (lane_group, random_bytes) = (lane_group(), random_bytes(4));
+        let mut inputs = [(); 3].map(|()| HasherPair::in_group(lane_group));
+        inputs.iter_mut().for_each(|input| input.update(&random_bytes.slice(..64 << 10)));
+        let [_, waiting, other] = &inputs;
+
+        std::thread::scope(|scope| {
+            let batch = (other.0.input.md5.lock(), waiting.0.input.md5.lock());
+            scope.spawn(|| waiting.0.digest());
+            // The pause lets the thread reach the lock. The test also passes if it is too short.
+            std::thread::park_timeout(std::time::Duration::from_millis(50));
+            drop(batch);
+        });
+
+        assert_eq!(other.pending(), 0);
     }
 }

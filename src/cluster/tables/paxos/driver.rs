@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::stream::StreamExt;
 
 use crate::membership::Liveness;
 use crate::tables::quorum::CallRoute;
@@ -28,10 +28,11 @@ use quorate_base::consensus::{
     RejectionReason, Request, RetryMode, Step, VoterConfig, VoterConfigNumber,
 };
 use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::env::{Monotonic, deadline_in, log, metrics, probe};
+use quorate_base::env::{FutureSet, Monotonic, deadline_in, log, metrics, probe};
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
 
 use super::Coordinator;
+use super::offers::{OfferUse, SentOffer};
 use super::operation::{
     ChangeAdapter, OperationKind, PaxosOperation, PaxosReceipt, Resolution, to_row,
 };
@@ -74,7 +75,7 @@ pub(super) struct ProposerDriver {
     pub(super) row: RowKey,
     pub(super) operation: PaxosOperation,
     pub(super) proposer: Proposer<Value, ChangeAdapter, SafetyRules>,
-    pub(super) responses: FuturesUnordered<BoxFuture<'static, VoteResponse>>,
+    pub(super) responses: FutureSet<BoxFuture<'static, VoteResponse>>,
     /// The sequence number of the current request. Transport failures count only for the current
     /// request.
     pub(super) request_number: u32,
@@ -84,8 +85,8 @@ pub(super) struct ProposerDriver {
     pub(super) until: Monotonic,
     /// Whether the current request is a `Prepare`.
     pub(super) is_preparing: bool,
-    /// The ballot and record of the last `Accept` sent.
-    pub(super) sent: Option<(Ballot, Bytes)>,
+    /// The ballot of the last `Accept` sent.
+    pub(super) sent: Option<Ballot>,
     /// The record that this operation itself produced. A later value may include this operation's
     /// effect, but that value belongs to another operation and must not be returned to this client.
     pub(super) own_record: Option<Bytes>,
@@ -107,47 +108,39 @@ pub(super) struct ProposerDriver {
     pub(super) rival: Option<NodeId>,
     /// Whether a replica has rejected any attempt in favor of a higher ballot.
     pub(super) was_preempted: bool,
-}
-
-impl Coordinator {
-    /// Sends a Paxos request to one replica.
-    fn send_vote(
-        &self,
-        to: NodeId,
-        driver: &ProposerDriver,
-        body: PaxosRequest,
-        inline: Bytes,
-        number: VoterConfigNumber,
-    ) -> BoxFuture<'static, VoteResponse> {
-        let (coordinator, schema) = (self.clone(), Arc::clone(&driver.schema));
-        let (request, row) = (driver.request_number, WireRowKey::of(&driver.row));
-        let (layout, n, begun) =
-            (driver.plan.keepers.epoch().0, driver.plan.n, driver.operation.begun);
-        let vote = ReplicaRequest::Vote { layout, electorate: number, row, n, begun, ask: body };
-        let route = driver.route();
-        async move {
-            let voted = match coordinator.call_replica_by(route, to, &vote, inline).await {
-                Ok((ReplicaReply::Voted { answer }, inline)) => Ok((*answer, inline)),
-                Ok((other, _)) => {
-                    Err(VoteResult::NotDelivered(FailureCause::Rejected(other.reason())))
-                }
-                Err(error) => Err(classify_failure(error)),
-            };
-            let reply = voted.and_then(|(answer, inline)| {
-                decode_response(&*schema, answer, inline)
-                    .map_err(|error| VoteResult::Unknown(FailureCause::Failed(error.to_string())))
-            });
-            let reply = reply.map_or_else(
-                |reply| reply,
-                |(answer, why)| VoteResult::Answer(Box::new(answer), why),
-            );
-            VoteResponse { from: to, request, result: reply }
-        }
-        .boxed()
-    }
+    /// The current request, if it is an offer.
+    pub(super) offer: Option<Box<SentOffer>>,
+    pub(super) offer_use: OfferUse,
 }
 
 impl ProposerDriver {
+    /// Returns a future that sends a Paxos request to one replica.
+    pub(super) fn vote_of(
+        &self,
+        to: NodeId,
+        ask: PaxosRequest,
+        inline: Bytes,
+    ) -> BoxFuture<'static, VoteResponse> {
+        let (coordinator, schema) = (self.coordinator.clone(), Arc::clone(&self.schema));
+        let (request, row) = (self.request_number, WireRowKey::of(&self.row));
+        let (layout, n, begun) = (self.plan.keepers.epoch().0, self.plan.n, self.operation.begun);
+        let (electorate, route) = (self.proposer.electorate().number(), self.route());
+        let vote = ReplicaRequest::Vote { layout, electorate, row, n, begun, ask };
+        async move {
+            let result = match coordinator.call_replica_by(route, to, &vote, inline).await {
+                Ok((ReplicaReply::Voted { answer }, inline)) => {
+                    decode_response(&*schema, *answer, inline).unwrap_or_else(|error| {
+                        VoteResult::Unknown(FailureCause::Failed(error.to_string()))
+                    })
+                }
+                Ok((other, _)) => VoteResult::NotDelivered(FailureCause::Rejected(other.reason())),
+                Err(error) => classify_failure(error),
+            };
+            VoteResponse { from: to, request, result }
+        }
+        .boxed()
+    }
+
     /// Runs rounds until the outcome is known or the deadline leaves no time to learn it.
     pub(super) async fn run(
         &mut self,
@@ -156,6 +149,11 @@ impl ProposerDriver {
     ) -> Result<Outcome<Value>, ReplicationError> {
         let mut backoff = Backoff::default();
         let mut step = self.start_attempt(self.last_ballot_time, RetryMode::AsNew);
+        if let Step::Send(prepare) = &step
+            && self.should_offer()
+        {
+            step = self.start_with_offer(prepare).await?;
+        }
         loop {
             step = match step {
                 Step::Wait => self.await_response(deadline).await,
@@ -164,6 +162,14 @@ impl ProposerDriver {
                     Step::Wait
                 }
                 Step::Settled => self.start_attempt(self.last_ballot_time, RetryMode::Prepared),
+                // An offer that failed without a race needs no backoff.
+                Step::Again { opening, .. } if self.offer.is_some() && !self.was_preempted => {
+                    match opening {
+                        RetryMode::AsNew => self.sent = None,
+                        RetryMode::Prepared => self.suspend_offers(),
+                    }
+                    self.start_attempt(self.last_ballot_time, opening)
+                }
                 Step::Again { opening: retry_mode, .. } if self.is_retry_futile(retry_mode) => {
                     Step::Done(self.give_up())
                 }
@@ -199,7 +205,7 @@ impl ProposerDriver {
         let number = self.coordinator.replica.electorates().voting();
         let voter_config = VoterConfig::new(number, plan.owners.iter().copied().collect());
         // Responses from the previous replica set no longer count.
-        self.responses = FuturesUnordered::new();
+        self.responses = FutureSet::new();
         self.request_number += 1;
         (self.plan, self.accepted) = (plan, BTreeSet::new());
         self.voting.clear();
@@ -261,12 +267,25 @@ impl ProposerDriver {
 
     /// Sends a request to every replica exactly once (R1).
     fn send(&mut self, proposal: &AcceptorRequest<Value>) -> Result<(), ReplicationError> {
+        let (body, inline) = self.begin_request(proposal)?;
+        for &replica in &self.plan.owners {
+            self.responses.push(self.vote_of(replica, body.clone(), inline.clone()));
+        }
+        Ok(())
+    }
+
+    /// Makes `proposal` the current request, and returns its wire form and attachment.
+    pub(super) fn begin_request(
+        &mut self,
+        proposal: &AcceptorRequest<Value>,
+    ) -> Result<(PaxosRequest, Bytes), ReplicationError> {
         let clock = &*self.coordinator.context.clock;
         self.until = deadline_in(clock, self.coordinator.timeouts.answer / PHASE_TIMEOUT_DIVISOR);
         self.request_number += 1;
         self.objectors.clear();
+        self.offer = None;
         self.is_preparing = matches!(proposal.request, Request::Prepare { .. });
-        let (body, inline) = match &proposal.request {
+        Ok(match &proposal.request {
             Request::Prepare { ballot, inquiry } => {
                 (PaxosRequest::Prepare { ballot: *ballot, inquiry: inquiry.clone() }, Bytes::new())
             }
@@ -281,20 +300,14 @@ impl ProposerDriver {
                 };
                 let value = cell.content.clone().map_or_else(tombstone_value, Ok)?;
                 let record = value.with_ballot(&*self.schema, *ballot, &cell.lineage)?;
-                self.sent = Some((*ballot, record.clone()));
+                self.sent = Some(*ballot);
                 if cell.lineage.writer() == Some(self.proposer.operation()) {
                     self.own_record = Some(record.clone());
                 }
                 self.accepted.clear();
                 (PaxosRequest::Accept { record, next: None }, value.inline)
             }
-        };
-        for &replica in &self.plan.owners {
-            let (body, inline) = (body.clone(), inline.clone());
-            let vote = self.coordinator.send_vote(replica, self, body, inline, proposal.electorate);
-            self.responses.push(vote);
-        }
-        Ok(())
+        })
     }
 
     /// Returns the route of the current request. A promise contains the accepted value, and a layout
@@ -310,17 +323,21 @@ impl ProposerDriver {
         matches!(self.operation.wanted, OperationKind::Renewed)
     }
 
-    /// Waits for the next response to the current request.
+    /// Handles responses until the proposer has a next step or the current request times out.
     async fn await_response(&mut self, deadline: Monotonic) -> Step<Value> {
         if self.is_preparing && self.is_rewrite() {
-            return self.await_all_responses(deadline).await;
+            return Box::pin(self.await_all_responses(deadline)).await;
         }
-        let clock = Arc::clone(&self.coordinator.context.clock);
-        let until = self.until.min(deadline);
-        match select(self.responses.next(), clock.sleep_until(until)).await {
-            Either::Left((Some(response), _)) => self.handle_response(response),
-            Either::Left((None, _)) | Either::Right(_) => self.proposer.time_out(),
+        let mut timeout = self.coordinator.context.clock.sleep_until(self.until.min(deadline));
+        while let Either::Left((Some(response), _)) =
+            select(self.responses.next(), &mut timeout).await
+        {
+            match self.handle_response(response) {
+                Step::Wait => {}
+                step => return step,
+            }
         }
+        self.proposer.time_out()
     }
 
     /// Waits for all responses, then passes the latest value to the proposer first, followed by the
@@ -376,7 +393,8 @@ impl ProposerDriver {
         None
     }
 
-    fn handle_response(&mut self, response: VoteResponse) -> Step<Value> {
+    pub(super) fn handle_response(&mut self, response: VoteResponse) -> Step<Value> {
+        self.advance_offer(&response);
         let VoteResponse { from, request, result: reply } = response;
         let is_current = request == self.request_number;
         self.voting.remove(&from);
@@ -397,7 +415,7 @@ impl ProposerDriver {
                     _ => {}
                 }
                 if let AcceptorResponse::Accepted { ballot, .. } = &answer
-                    && self.sent.as_ref().is_some_and(|(sent, _)| sent == ballot)
+                    && self.sent == Some(*ballot)
                 {
                     self.accepted.insert(from);
                 }
@@ -432,6 +450,8 @@ impl ProposerDriver {
                 }
                 self.proposer.handle(from, answer)
             }
+            VoteResult::Declined if is_current => self.proposer.unsent(from),
+            VoteResult::Declined => Step::Wait,
             VoteResult::NotDelivered(reason) => {
                 self.reasons.push(from, reason);
                 if is_current { self.proposer.unsent(from) } else { Step::Wait }
@@ -538,12 +558,16 @@ impl ProposerDriver {
     /// Waits for the remaining replicas in the background. Anti-entropy repairs any replica that
     /// missed the value.
     fn finish_in_background(mut self) {
-        let coordinator = self.coordinator.clone();
-        let permit = Arc::clone(&coordinator.background_permits).try_acquire_owned();
-        let (Ok(permit), false) = (permit, self.responses.is_empty()) else {
+        // Responses often arrive together, and then need no task.
+        while let Some(Some(response)) = self.responses.next().now_or_never() {
+            drop(self.handle_response(response));
+        }
+        let acquire = || Arc::clone(&self.coordinator.background_permits).try_acquire_owned();
+        let Some(Ok(permit)) = (!self.responses.is_empty()).then(acquire) else {
             self.record_missed_replicas();
             return;
         };
+        let tasks = Arc::clone(&self.coordinator.context.tasks);
         let late = async move {
             while let Some(response) = self.responses.next().await {
                 drop(self.handle_response(response));
@@ -551,7 +575,7 @@ impl ProposerDriver {
             self.record_missed_replicas();
             drop(permit);
         };
-        coordinator.context.tasks.spawn("late votes", late.boxed()).detach();
+        tasks.spawn("late votes", late.boxed()).detach();
     }
 
     fn record_missed_replicas(&self) {

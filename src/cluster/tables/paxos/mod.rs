@@ -27,6 +27,7 @@ mod batch;
 mod change;
 mod coordinator;
 mod driver;
+mod offers;
 mod operation;
 mod registry_sync;
 mod resolve;

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::tables::quorum::level::ServiceLevel;
-use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::read::RowContents;
 use crate::tables::replica::table::Schema;
 use quorate_base::causality::HybridTime;
@@ -126,20 +125,17 @@ pub(super) fn to_row(value: Option<&Value>) -> RowContents {
 
 impl OperationKind {
     /// Converts the operation into the proposer's [`Intent`].
-    pub(super) fn intent(
-        &self,
-        schema: &Arc<dyn Schema>,
-    ) -> Result<Intent<Value, ChangeAdapter>, ReplicationError> {
-        Ok(match self {
+    pub(super) fn intent(&self, schema: &Arc<dyn Schema>) -> Intent<Value, ChangeAdapter> {
+        match self {
             Self::Read => Intent::Read,
             Self::Renewed => Intent::Renew,
             Self::Write(record, inline) => {
-                Intent::Write(Some(Value::new(&**schema, record.clone(), inline.clone())?))
+                Intent::Write(Some(Value::undecoded(record.clone(), inline.clone())))
             }
             Self::Change(change) => Intent::Change(ChangeAdapter {
                 change: Arc::clone(change),
                 schema: Arc::clone(schema),
             }),
-        })
+        }
     }
 }

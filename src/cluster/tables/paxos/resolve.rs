@@ -4,20 +4,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures_util::stream::FuturesUnordered;
-
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::replica::error::{Outcome as Certainty, ReplicationError};
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
 use quorate_base::consensus::{Proposer, VoterConfig};
-use quorate_base::env::{Monotonic, deadline_in, timeout_at};
+use quorate_base::env::{FutureSet, Monotonic, deadline_in, timeout_at};
 use quorate_base::types::{FailureCause, NodeId, OperationId, ReplicaFailures};
 
 use super::Coordinator;
 use super::batch::is_batchable;
 use super::driver::{OPERATIONS, ProposerDriver, SafetyRules};
+use super::offers::OfferUse;
 use super::operation::{PaxosOperation, PaxosReceipt, Resolution};
 use super::turns::Turn;
 
@@ -44,7 +43,10 @@ impl Coordinator {
         let may_share = row.table == TableId::Registers && is_batchable(&operation.wanted);
         let row_guard = match may_share {
             true => row_lock.try_lock_owned().ok().filter(|_| !self.is_contended(row)),
-            false => timeout_at(&*self.context.clock, deadline, row_lock.lock_owned()).await,
+            false => match Arc::clone(&row_lock).try_lock_owned() {
+                Ok(guard) => Some(guard),
+                Err(_) => timeout_at(&*self.context.clock, deadline, row_lock.lock_owned()).await,
+            },
         };
         let resolved = match row_guard {
             Some(_row_guard) => {
@@ -77,14 +79,22 @@ impl Coordinator {
     ) -> Result<PaxosReceipt, ReplicationError> {
         let mut number = self.replica.electorates().voting();
         let mut retry = self.new_retry_state();
+        let mut offer_use = OfferUse::Unused;
+        // A repetition needs enough time to finish, or its outcome would be unknown.
+        let has_time = || deadline_in(&*self.context.clock, self.timeouts.answer / 2) < deadline;
         loop {
-            let resolved = self.resolve_locked(row, operation.clone(), deadline, &mut turn).await;
+            let before = offer_use;
+            let resolved = self
+                .resolve_locked(row, operation.clone(), deadline, &mut turn, &mut offer_use)
+                .await;
             let voting = self.replica.electorates().voting();
             let may_retry = match &resolved {
-                // A repetition needs enough time to finish, or its outcome would be unknown.
-                Err(ReplicationError::Overtaken) => {
-                    row.table.is_index()
-                        && deadline_in(&*self.context.clock, self.timeouts.answer / 2) < deadline
+                Err(ReplicationError::Overtaken) => row.table.is_index() && has_time(),
+                // A lost offer must not fail a request, because a lost `Prepare` would not.
+                Err(ReplicationError::Unavailable { outcome: Certainty::None, .. })
+                    if offer_use != before && has_time() =>
+                {
+                    true
                 }
                 // The voter configuration or the replica set may have changed.
                 Err(ReplicationError::Unavailable { outcome: Certainty::None, .. }) => {
@@ -138,13 +148,14 @@ impl Coordinator {
         request: PaxosOperation,
         deadline: Monotonic,
         turn: &mut Option<Turn>,
+        offer_use: &mut OfferUse,
     ) -> Result<PaxosReceipt, ReplicationError> {
         let plan = ReplicaPlan::for_row(&self.layout, row, request.n, Level::Strong)?;
         let schema = Arc::clone(self.replica.schema(row.table)?);
         let number = self.replica.electorates().voting();
         let electorate = VoterConfig::new(number, plan.owners.iter().copied().collect());
         let operation_id = OperationId::from_bytes(self.context.entropy.next_id());
-        let intent = request.wanted.intent(&schema)?;
+        let intent = request.wanted.intent(&schema);
         let proposer = Proposer::new(SafetyRules, operation_id, intent, Arc::new(electorate));
         let mut driver = ProposerDriver {
             coordinator: self.clone(),
@@ -153,7 +164,7 @@ impl Coordinator {
             row: row.clone(),
             operation: request,
             proposer,
-            responses: FuturesUnordered::new(),
+            responses: FutureSet::new(),
             request_number: 0,
             last_ballot_time: self.paxos_state.latest(row),
             until: deadline,
@@ -169,8 +180,13 @@ impl Coordinator {
             newer_config: None,
             rival: None,
             was_preempted: false,
+            offer: None,
+            offer_use: *offer_use,
         };
         let outcome = driver.run(deadline, turn).await?;
+        if std::mem::replace(offer_use, driver.offer_use) != driver.offer_use {
+            driver.count_offer(&outcome);
+        }
         self.paxos_state.record_latest(row, driver.last_ballot_time, self.context.now());
         if let Some(newer_config) = driver.newer_config {
             // A replica already votes in the newer configuration, so all members know its number.

@@ -14,6 +14,8 @@ use crate::tables::replica::votes::value::{Value, decode_accepted};
 /// The result of sending a request to one replica.
 pub(super) enum VoteResult {
     Answer(Box<AcceptorResponse<Value>>, Option<Objection>),
+    /// The replica declined an offer and stored nothing.
+    Declined,
     /// The request definitely did not reach the replica.
     NotDelivered(FailureCause),
     /// The replica may or may not have processed the request.
@@ -37,7 +39,7 @@ impl VoteResponse {
                 }
                 _ => None,
             },
-            VoteResult::NotDelivered(_) | VoteResult::Unknown(_) => None,
+            VoteResult::Declined | VoteResult::NotDelivered(_) | VoteResult::Unknown(_) => None,
         }
     }
 }
@@ -55,8 +57,9 @@ pub(super) fn decode_response(
     schema: &dyn Schema,
     response: PaxosResponse,
     inline: Bytes,
-) -> Result<(AcceptorResponse<Value>, Option<Objection>), ReplicationError> {
-    Ok(match response {
+) -> Result<VoteResult, ReplicationError> {
+    let (answer, objection) = match response {
+        PaxosResponse::Declined => return Ok(VoteResult::Declined),
         PaxosResponse::Promised { ballot, record, testimony } => {
             let accepted =
                 record.map(|record| decode_accepted(schema, record, inline)).transpose()?;
@@ -66,5 +69,6 @@ pub(super) fn decode_response(
         PaxosResponse::Refused { refusal, objection } => {
             (AcceptorResponse::Refused(refusal), objection)
         }
-    })
+    };
+    Ok(VoteResult::Answer(Box::new(answer), objection))
 }

@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 
 use crate::tables::replica::row_key::RowKey;
 use quorate_base::causality::HybridTime;
 use quorate_base::consensus::BallotGenerator;
+use quorate_base::env::Monotonic;
 use quorate_base::types::NodeId;
 
 use super::batch::BatchQueues;
@@ -33,7 +34,9 @@ pub(in crate::tables) struct PaxosState {
     pub(super) registry_sync: RegistrySync,
     /// The nodes that abstained in their last response because they are being rebuilt. Safety does
     /// not depend on this set (see [`PaxosState::can_all_vote`]).
-    abstainers: Mutex<BTreeSet<NodeId>>,
+    abstainers: RwLock<BTreeSet<NodeId>>,
+    /// The time until which this node makes no offers.
+    pub(super) offers_resume: RwLock<Option<Monotonic>>,
     pub(super) turns: TurnState,
     pub(super) batches: BatchQueues,
 }
@@ -50,7 +53,8 @@ impl PaxosState {
             future_ballots,
             row_locks,
             registry_sync: RegistrySync::default(),
-            abstainers: Mutex::default(),
+            abstainers: RwLock::default(),
+            offers_resume: RwLock::default(),
             turns: TurnState::default(),
             batches: BatchQueues::default(),
         })
@@ -58,12 +62,14 @@ impl PaxosState {
 
     /// Records that a node abstained.
     pub(super) fn record_abstention(&self, node: NodeId) {
-        self.abstainers.lock().insert(node);
+        self.abstainers.write().insert(node);
     }
 
     /// Records that a node voted.
     pub(super) fn record_vote(&self, node: NodeId) {
-        self.abstainers.lock().remove(&node);
+        if !self.can_all_vote(&[node]) {
+            self.abstainers.write().remove(&node);
+        }
     }
 
     /// Returns whether all of `replicas` voted in their last response. This matters for blind
@@ -71,7 +77,7 @@ impl PaxosState {
     /// may each reach a different voting replica first. No third vote can then determine which
     /// write took effect.
     pub(super) fn can_all_vote(&self, replicas: &[NodeId]) -> bool {
-        let abstainers = self.abstainers.lock();
+        let abstainers = self.abstainers.read();
         abstainers.is_empty() || !replicas.iter().any(|replica| abstainers.contains(replica))
     }
 
@@ -97,9 +103,10 @@ impl PaxosState {
 
     /// Returns the lock that serializes operations on a row.
     pub(super) fn row_lock(&self, row: &RowKey) -> Arc<tokio::sync::Mutex<()>> {
-        let key = [&row.routing[..], &row.sort[..]].concat();
         // Reading from a slice cannot fail.
-        let hash = murmur3::murmur3_32(&mut &key[..], 0).unwrap_or_default();
+        let hash_of =
+            |mut part: &[u8], seed| murmur3::murmur3_32(&mut part, seed).unwrap_or_default();
+        let hash = hash_of(&row.sort, hash_of(&row.routing, 0));
         let stripe = usize::try_from(hash).unwrap_or_default() % LOCK_STRIPES;
         self.row_locks.get(stripe).map(Arc::clone).unwrap_or_default()
     }

@@ -21,12 +21,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::stream::StreamExt;
 use tokio::sync::Semaphore;
 
 use crate::membership::Liveness;
 use crate::tables::replica::error::Outcome;
-use quorate_base::env::{Monotonic, deadline_in, log};
+use quorate_base::env::{FutureSet, Monotonic, deadline_in, log};
 use quorate_base::types::NodeId;
 
 use super::QuorumCoordinator;
@@ -89,7 +89,7 @@ pub struct Fanout<C: Payload> {
     coordinator: QuorumCoordinator,
     plan: ReplicaPlan,
     payload: C,
-    pending: FuturesUnordered<BoxFuture<'static, WriteResponse<C::Remark>>>,
+    pending: FutureSet<BoxFuture<'static, WriteResponse<C::Remark>>>,
     tally: WriteTally,
     /// The unused live fallback nodes, in preference order.
     fallbacks: VecDeque<NodeId>,
@@ -129,7 +129,7 @@ impl<C: Payload> Fanout<C> {
             coordinator: coordinator.clone(),
             plan: plan.clone(),
             payload,
-            pending: FuturesUnordered::new(),
+            pending: FutureSet::new(),
             tally: WriteTally::new(&plan.owners, plan.writes()),
             fallback_deadline: (!fallbacks.is_empty())
                 .then(|| deadline_in(&*coordinator.context.clock, fallback_delay)),

@@ -33,6 +33,7 @@ pub(super) mod tally;
 mod write;
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -114,6 +115,21 @@ const REPAIRS_MAX: usize = 256;
 /// is cheap to clone.
 #[derive(Clone)]
 pub struct QuorumCoordinator {
+    shared: Arc<CoordinatorState>,
+}
+
+impl Deref for QuorumCoordinator {
+    type Target = CoordinatorState;
+
+    fn deref(&self) -> &CoordinatorState {
+        &self.shared
+    }
+}
+
+/// The state that all clones of a coordinator share. It has one reference count, because every
+/// request to a replica clones the coordinator.
+#[doc(hidden)]
+pub struct CoordinatorState {
     pub(in crate::tables) context: Arc<NodeContext>,
     pub(in crate::tables) replica: Arc<Replica>,
     pub(in crate::tables) layout: Arc<LayoutHolder>,
@@ -163,7 +179,7 @@ impl QuorumCoordinator {
             patience: timeouts,
         } = parts;
         let context = Arc::clone(&replica.context);
-        Self {
+        let state = CoordinatorState {
             diverged: DivergedPartitions::new(Arc::clone(&context.clock)),
             context,
             replica,
@@ -176,7 +192,8 @@ impl QuorumCoordinator {
             hint_ledger,
             last_responses: Arc::default(),
             epoch_mismatches: Arc::default(),
-        }
+        };
+        Self { shared: Arc::new(state) }
     }
 
     /// Records that these replicas may have missed a write for which no hint exists. Live replicas
@@ -354,7 +371,9 @@ impl QuorumCoordinator {
         let (service, deadline) = ((peer, REPLICA_SERVICE), self.deadline());
         let response = match route {
             CallRoute::BySize => call_large(transport, clock, service, message, deadline).await,
-            CallRoute::Bulk => call_in_bulk(transport, clock, service, message, deadline).await,
+            CallRoute::Bulk => {
+                Box::pin(call_in_bulk(transport, clock, service, message, deadline)).await
+            }
         }?;
         self.last_responses.record(peer, self.context.clock.monotonic());
         let reply = decode_message::<ReplicaReply>(&response.body)

@@ -171,6 +171,9 @@ impl ReplicaPlan {
     pub fn candidates(&self, me: NodeId, peers: &dyn PeerView) -> Vec<NodeId> {
         let up = |node: &NodeId| *node == me || peers.liveness(*node) == Liveness::Up;
         let owners = self.nearest_first(me, peers);
+        if self.fallbacks.is_empty() {
+            return owners;
+        }
         let (live, down_replicas): (Vec<NodeId>, Vec<NodeId>) = owners.into_iter().partition(up);
         let (live_fallbacks, down_fallbacks): (Vec<NodeId>, Vec<NodeId>) =
             self.fallbacks.iter().copied().partition(up);

@@ -67,8 +67,12 @@ pub(super) enum ReadResponse {
 
 /// Counts a finished read in the metrics.
 pub(in crate::tables) fn count_read(read: &Result<ReadReceipt, ReplicationError>) {
-    let outcome = if read.is_ok() { "reached" } else { "unavailable" };
-    READS.with_label_values(&[outcome]).inc();
+    static REACHED: std::sync::LazyLock<prometheus::IntCounter> =
+        std::sync::LazyLock::new(|| READS.with_label_values(&["reached"]));
+    match read {
+        Ok(_) => REACHED.inc(),
+        Err(_) => READS.with_label_values(&["unavailable"]).inc(),
+    }
 }
 
 impl QuorumCoordinator {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::stream::StreamExt;
 
 use crate::membership::Liveness;
 use crate::tables::replica::digest::{Digest, optional_digest};
@@ -17,7 +17,7 @@ use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::{MergeEffect, TableId};
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::env::{Monotonic, deadline_in, log, metrics, probe, timeout_at};
+use quorate_base::env::{FutureSet, Monotonic, deadline_in, log, metrics, probe, timeout_at};
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
 
 use super::QuorumCoordinator;
@@ -39,7 +39,7 @@ pub(super) struct QuorumRead<'a> {
     plan: &'a ReplicaPlan,
     row: &'a RowKey,
     want: ReadDetail,
-    responses: FuturesUnordered<BoxFuture<'static, (NodeId, ReadResponse)>>,
+    responses: FutureSet<BoxFuture<'static, (NodeId, ReadResponse)>>,
     tally: ReadTally,
     full_responses: BTreeMap<NodeId, RowContents>,
     unqueried: VecDeque<NodeId>,
@@ -71,7 +71,7 @@ impl<'a> QuorumRead<'a> {
             plan,
             row,
             want,
-            responses: FuturesUnordered::new(),
+            responses: FutureSet::new(),
             tally: ReadTally::new(&candidates, plan.reads()),
             full_responses: BTreeMap::new(),
             unqueried: candidates.into(),

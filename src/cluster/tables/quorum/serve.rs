@@ -55,7 +55,8 @@ impl QuorumCoordinator {
         encode_reply(&reply, attachment)
     }
 
-    /// Handles a request to the local replica from a peer or from this node.
+    /// Handles a request to the local replica from a peer or from this node. The larger futures are
+    /// boxed, so that a read does not allocate and copy their state.
     pub(super) async fn handle_request(
         &self,
         request: ReplicaRequest,
@@ -70,12 +71,12 @@ impl QuorumCoordinator {
                         let (record, inline, epoch) = (&record, &attachment, Some(Epoch(layout)));
                         let write =
                             RowWrite { row: &row, partition, n, purpose, record, inline, epoch };
-                        (self.handle_write(write).await?, Bytes::new())
+                        (Box::pin(self.handle_write(write)).await?, Bytes::new())
                     }
                 }
             }
             ReplicaRequest::Take { layout, rows } => {
-                (self.handle_handoff(layout, rows, attachment).await, Bytes::new())
+                (Box::pin(self.handle_handoff(layout, rows, attachment)).await, Bytes::new())
             }
             ReplicaRequest::Read { layout, row, want } => {
                 let row = row.key();
@@ -97,26 +98,17 @@ impl QuorumCoordinator {
                 let row = row.key();
                 let (purpose, electorate) = (WritePurpose::Round { begun }, Some(electorate));
                 let epoch = Some(Epoch(layout));
-                match self.locate_as_voter(layout, &row, n) {
-                    Err(reply) => (reply, Bytes::new()),
-                    Ok(partition) => {
-                        let (row, ask, inline) = (&row, &ask, &attachment);
-                        let vote = VoteRequest {
-                            row,
-                            partition,
-                            n,
-                            purpose,
-                            epoch,
-                            electorate,
-                            ask,
-                            inline,
-                        };
-                        self.vote(vote).await?
-                    }
-                }
+                let partition = match self.locate_as_voter(layout, &row, n) {
+                    Err(reply) => return Ok((reply, Bytes::new())),
+                    Ok(partition) => partition,
+                };
+                let (row, ask, inline) = (&row, &ask, &attachment);
+                let vote =
+                    VoteRequest { row, partition, n, purpose, epoch, electorate, ask, inline };
+                Box::pin(self.vote(vote)).await?
             }
             ReplicaRequest::Electorate { ask } => {
-                let known = self.replica.electorates().handle_request(ask).await;
+                let known = Box::pin(self.replica.electorates().handle_request(ask)).await;
                 let known = known.map_err(|error| HandlerError::Failed(error.to_string()))?;
                 (ReplicaReply::Electorate { known }, Bytes::new())
             }
@@ -124,10 +116,12 @@ impl QuorumCoordinator {
                 let owners = self.hint_ledger.figures().into_iter().collect();
                 (ReplicaReply::HintStats { owners }, Bytes::new())
             }
-            ReplicaRequest::Scan { layout, scan } => match self.scan_local(layout, scan).await {
-                Ok(slices) => (ReplicaReply::Rows, encode_slices(&slices)),
-                Err(reply) => (reply, Bytes::new()),
-            },
+            ReplicaRequest::Scan { layout, scan } => {
+                match Box::pin(self.scan_local(layout, scan)).await {
+                    Ok(slices) => (ReplicaReply::Rows, encode_slices(&slices)),
+                    Err(reply) => (reply, Bytes::new()),
+                }
+            }
         })
     }
 

@@ -252,42 +252,33 @@ impl ReadTally {
     /// Returns the state of the quorum.
     #[must_use]
     pub fn decision(&self) -> ReadDecision {
-        let responses: Vec<(NodeId, Digest, bool)> = self
-            .answers
-            .iter()
-            .filter_map(|(&node, state)| match state {
-                ReadState::Digest(digest) => Some((node, *digest, false)),
-                ReadState::Full(digest) => Some((node, *digest, true)),
-                ReadState::Unknown | ReadState::Failed => None,
-            })
-            .collect();
         let failed = self.answers.values().filter(|state| **state == ReadState::Failed).count();
         if self.answers.len() - failed < self.needed {
             return ReadDecision::Impossible;
         }
-        if responses.len() < self.needed {
+        let responses = self.answers.iter().filter_map(|(node, state)| match state {
+            ReadState::Digest(digest) | ReadState::Full(digest) => Some((*node, *digest)),
+            ReadState::Unknown | ReadState::Failed => None,
+        });
+        if responses.clone().count() < self.needed {
             return ReadDecision::Pending;
         }
-        let full_digests: Vec<Digest> = responses.iter().filter(|t| t.2).map(|t| t.1).collect();
-        let mut fetch = Vec::new();
-        for (node, digest, is_full) in &responses {
+        let (mut fetch, mut first, mut all_agree) = (Vec::new(), None, true);
+        for (node, digest) in responses {
+            all_agree &= *first.get_or_insert(digest) == digest;
             // Equal digests imply equal records, so fetch each digest only once.
-            if !is_full && !full_digests.contains(digest) {
-                let is_already_fetched =
-                    responses.iter().any(|t| fetch.contains(&t.0) && t.1 == *digest);
-                if !is_already_fetched {
-                    fetch.push(*node);
-                }
+            let is_covered = self.answers.iter().any(|(other, state)| {
+                *state == ReadState::Full(digest)
+                    || (*state == ReadState::Digest(digest) && fetch.contains(other))
+            });
+            if !is_covered {
+                fetch.push(node);
             }
         }
         if !fetch.is_empty() {
             return ReadDecision::Fetch(fetch);
         }
-        if responses.iter().all(|t| t.1 == responses[0].1) {
-            ReadDecision::Agreed
-        } else {
-            ReadDecision::Merge
-        }
+        if all_agree { ReadDecision::Agreed } else { ReadDecision::Merge }
     }
 
     /// Returns a digest that at least `enough` nodes hold, if one of them sent the full record.

@@ -70,8 +70,8 @@ pub(in crate::tables) fn key_at(table: TableId, partition: Partition, position: 
 }
 
 /// Returns the stored key of a row's entry.
-pub(super) fn key_of(row: &RowKey, partition: Partition) -> Bytes {
-    let leaf = start_of(RowHash::of(&row.routing, &row.sort).leaf());
+pub(super) fn key_of(row: &RowKey, hash: RowHash, partition: Partition) -> Bytes {
+    let leaf = start_of(hash.leaf());
     let home = partition.home().to_be_bytes();
     [PREFIX, &[row.table.number()], &home, &leaf, &row.routing, &row.sort].concat().into()
 }

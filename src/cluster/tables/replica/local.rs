@@ -421,8 +421,11 @@ impl Replica {
                 InlineSource::Incoming(_) => {
                     batch.put(Family::Inline, key.clone(), write.inline.clone());
                 }
-                InlineSource::Deleted => batch.delete(Family::Inline, key.clone()),
-                InlineSource::Existing => {}
+                // Inline bytes are erased with their row, so a new row has none to delete.
+                InlineSource::Deleted if value.is_some() => {
+                    batch.delete(Family::Inline, key.clone())
+                }
+                InlineSource::Deleted | InlineSource::Existing => {}
             }
         }
         Ok(PreparedChange { batch, changed: Some(record) })

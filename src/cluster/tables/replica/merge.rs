@@ -111,6 +111,24 @@ pub(in crate::tables) fn version_of<R: Record>(record: &[u8]) -> Option<Version>
     decode_message(Field::of::<R>(record, VERSION)?.value).ok()
 }
 
+/// Replaces the version of an encoded record. Only a record in an older format is decoded entirely.
+pub(super) fn with_version<R: Record>(
+    record: &[u8],
+    version: Version,
+) -> Result<Bytes, FormatError> {
+    let Some(field) = Field::of::<R>(record, VERSION) else {
+        let mut decoded = decode_format::<R>(record)?;
+        decoded.set_version(version);
+        return encode_record(&decoded);
+    };
+    // An equal version may contain fields that this release does not know.
+    if decode_message::<Version>(field.value).is_ok_and(|current| current == version) {
+        return Ok(Bytes::copy_from_slice(record));
+    }
+    let version = encode_message(&version).map_err(|error| encode_error::<R>(&error))?;
+    Ok(field.with(&version).into())
+}
+
 /// Returns whether `local` supersedes every write in a corrupt record, judging by the corrupt
 /// record's version. This is valid only for records whose version vectors are never trimmed.
 pub(in crate::tables) fn supersedes_corrupt<R: Record>(local: &[u8], corrupt: &[u8]) -> bool {

@@ -174,21 +174,20 @@ pub(crate) fn element_of(row: RowHash, value: &[u8]) -> u128 {
 /// Returns a stored row's contribution to each affected entry of its Merkle tree.
 pub(crate) fn contributions(row: RowHash, value: &[u8]) -> impl Iterator<Item = (TreeEntry, u128)> {
     let counts = RowCounter::ALL.into_iter().filter(|count| count.counts(value));
-    let counts = counts.map(|count| (TreeEntry::RowCounter(count), 1)).collect::<Vec<_>>();
+    let counts = counts.map(|count| (TreeEntry::RowCounter(count), 1));
     std::iter::once((TreeEntry::Leaf(row.leaf()), element_of(row, value))).chain(counts)
 }
 
 /// Adds the Merkle tree updates for a row change to `batch`.
 pub(crate) fn update_merkle_tree(
     batch: &mut Batch,
-    row: &RowKey,
+    (row, hash): (&RowKey, RowHash),
     partition: Partition,
     (before, after): (Option<&[u8]>, Option<&[u8]>),
 ) {
     if row.table.is_full_copy() || is_planted(Mutation::LeafLeftBehind) {
         return;
     }
-    let hash = RowHash::of(&row.routing, &row.sort);
     let mut sums: BTreeMap<(u8, TreeEntry), u128> = BTreeMap::new();
     let mut add = |value: &[u8], sign: fn(u128) -> u128| {
         for (sum, amount) in contributions(hash, value) {

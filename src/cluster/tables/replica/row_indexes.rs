@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use quorate_base::causality::HybridTime;
+use quorate_base::merkle::RowHash;
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family, RowUpdate, StoreError};
 
@@ -42,7 +43,8 @@ impl Replica {
         }
         let now = self.context.clock.wall();
         self.activity.record_change(partition, now);
-        update_merkle_tree(batch, row, partition, (before, after));
+        let hash = RowHash::of(&row.routing, &row.sort);
+        update_merkle_tree(batch, (row, hash), partition, (before, after));
 
         let before = before.map(RowFlags::of);
         let was_tombstone = before.is_some_and(|flags| flags.presence == Presence::Deleted);
@@ -62,7 +64,7 @@ impl Replica {
             }
             (_, None) => return,
         };
-        batch.put(Family::Local, journal::key_of(row, partition), entry.encode());
+        batch.put(Family::Local, journal::key_of(row, hash, partition), entry.encode());
     }
 
     /// Returns the entry in the tombstone index for a stored value, if the value is a tombstone.
@@ -81,7 +83,7 @@ impl Replica {
     ) -> Result<bool, ReplicationError> {
         let key = row.stored(partition);
         let index_key = PurgeIndex::Tombstones.key(row.table, &key);
-        let journal_key = journal::key_of(row, partition);
+        let journal_key = journal::key_of(row, RowHash::of(&row.routing, &row.sort), partition);
         // Prefetch, so that the code under the row lock reads only from memory.
         self.rows.fetch(Family::Local, &index_key).await?;
         self.rows.fetch(Family::Local, &journal_key).await?;

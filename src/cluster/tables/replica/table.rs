@@ -15,6 +15,7 @@ use quorate_store::Family;
 use super::error::ReplicationError;
 use super::merge::{
     EncodedRecord, encode_preserving, encode_record, merge_copies, supersedes_corrupt, version_of,
+    with_version,
 };
 use super::version::Version;
 
@@ -331,7 +332,7 @@ pub trait Schema: Send + Sync {
     /// Decodes only the version of a record, which works even if the other fields are corrupt.
     fn version_of(&self, record: &[u8]) -> Option<Version>;
 
-    /// Returns `record` with its version replaced.
+    /// Returns `record` with its version replaced. The other fields are not validated.
     fn versioned(&self, record: &[u8], version: Version) -> Result<Bytes, FormatError>;
 
     /// Returns the tombstone for `record`, or empty bytes if the table does not use Paxos.
@@ -495,10 +496,7 @@ impl<R: Record> Schema for SchemaOf<R> {
     }
 
     fn versioned(&self, record: &[u8], version: Version) -> Result<Bytes, FormatError> {
-        let existing = EncodedRecord::<R>::read(record)?;
-        let mut record = existing.record.clone();
-        record.set_version(version);
-        encode_preserving(&record, &[&existing])
+        with_version::<R>(record, version)
     }
 
     fn emptied(&self, record: &[u8]) -> Result<Bytes, FormatError> {

@@ -20,7 +20,7 @@ use crate::net::connection::PeerConnection;
 use crate::net::endpoint::ConnectionClass;
 use crate::net::metrics;
 use crate::net::purpose::is_far;
-use quorate_base::env::{Monotonic, log};
+use quorate_base::env::{Monotonic, SocketPoller, log};
 use quorate_base::types::ExponentialBackoff;
 
 /// Maximum number of outbound TCP connections per QUIC connection. Together they buffer about as
@@ -50,6 +50,7 @@ pub(super) struct BulkTcpConnection {
     pub(super) socket: TcpStream,
     pub(super) id: TcpConnectionId,
     pub(super) cipher: RecordCipher,
+    poller: SocketPoller,
     _permits: ConnectionPermits,
     _open_guard: metrics::OpenConnectionGuard,
 }
@@ -71,9 +72,16 @@ impl BulkTcpConnection {
             socket,
             id,
             cipher,
+            poller: SocketPoller::Main,
             _permits: permits,
             _open_guard: metrics::OpenConnectionGuard::tcp(),
         }
+    }
+
+    /// Makes the runtime of the calling task poll the socket. Closes the connection if that fails.
+    pub(super) fn polled_here(mut self) -> Option<Self> {
+        self.socket = self.poller.move_here(self.socket).ok()?;
+        Some(self)
     }
 }
 

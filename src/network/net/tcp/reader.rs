@@ -67,7 +67,8 @@ impl BulkTcpReader {
         buffered: Bytes,
     ) -> Self {
         // If the TCP connection is already closed, the sender detects this and resumes over QUIC.
-        let tcp = link.tcp_pool.take_inbound(to).map(|mut connection| {
+        let connection = link.tcp_pool.take_inbound(to).and_then(BulkTcpConnection::polled_here);
+        let tcp = connection.map(|mut connection| {
             connection.cipher.begin_stream(stream.id().into());
             TcpRoute { connection, header: Vec::new(), ciphertext: None }
         });

@@ -571,3 +571,22 @@ async fn stalled_reader_blocks_sender_and_records_no_activity() {
     assert!(sent < 2 << 20, "{sent}");
     assert_eq!(pair.links()[0].peer.tcp_activity(), 0);
 }
+
+#[tokio::test]
+async fn a_call_on_its_own_stream_ends_without_stop_sending_frames() {
+    let pair = Pair::new(RelayFault::Pass).await;
+    let link = &pair.links()[0];
+    let stops = || {
+        let stats = link.connection.stats();
+        stats.frame_tx.stop_sending + stats.frame_rx.stop_sending
+    };
+
+    for seed in 0..40 {
+        let request = Message { body: pattern(100, seed), attachment: Bytes::new() };
+        let response = link.call_on_stream(SERVICE, request.clone(), pair.deadline()).await;
+        assert_eq!(response.unwrap(), request);
+    }
+
+    // `Pair::new` aborts one transfer, and its frames may be retransmitted.
+    assert!(stops() < 20, "{} frames", stops());
+}

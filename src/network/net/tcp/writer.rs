@@ -1,5 +1,6 @@
 //! Writer for a stream that was redirected to TCP. If TCP fails, the stream resumes over QUIC.
 
+use std::cell::Cell;
 use std::io::ErrorKind;
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -36,6 +37,12 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(4);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// The interval at which a waiting or idle sender checks the TCP path.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+thread_local! {
+    /// The empty ciphertext buffer of this thread's last write. Unlike a new allocation, it is
+    /// likely to be in the CPU cache. Its capacity is at most two records.
+    static IDLE_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// An idle TCP connection reserved for a stream that is about to be redirected.
 pub(in crate::net) struct ReservedConnection(BulkTcpConnection);
@@ -114,7 +121,7 @@ impl BulkTcpWriter {
         chunks: &[Bytes],
     ) -> Option<ReservedConnection> {
         let is_large = chunks.iter().map(Bytes::len).sum::<usize>() >= REDIRECT_BYTES_MIN;
-        is_large.then(|| BulkTcpPool::take_outbound(link))?.map(ReservedConnection)
+        is_large.then(|| BulkTcpPool::take_outbound(link))??.polled_here().map(ReservedConnection)
     }
 
     /// Takes over `stream` after the redirect marker was written on it.
@@ -247,7 +254,7 @@ impl TcpRoute {
     /// them can be resent over QUIC.
     async fn write(&mut self, chunks: &[Bytes]) -> Result<(), Interruption> {
         split_records(chunks).for_each(|plaintext| self.backlog.push(plaintext));
-        let mut ciphertext = Vec::new();
+        let mut ciphertext = IDLE_BUFFER.take();
         for plaintext in split_records(chunks) {
             // Send one full record at a time, so that it is still in the CPU cache when the kernel
             // copies it.
@@ -260,6 +267,8 @@ impl TcpRoute {
             metrics::record_tcp_sent(plaintext.len());
         }
         self.send(&ciphertext).await?;
+        ciphertext.clear();
+        IDLE_BUFFER.set(ciphertext);
         self.trim_backlog();
         Ok(())
     }

@@ -5,8 +5,6 @@
 //! accepts are in a separate column family that only Paxos reads. A row that was written once and
 //! has had no round since has no entry there.
 
-use std::sync::Arc;
-
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +23,7 @@ use quorate_base::consensus::{
     Ballot, Effect, PartitionVoteState, PriorAcceptance, RejectedRequest, RejectionReason, Request,
     VoterConfigNumber,
 };
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
 use quorate_base::env::probe;
 use quorate_base::ring::{Epoch, Partition};
 use quorate_store::{Batch, Family, RowUpdate, StoreError};
@@ -133,12 +131,12 @@ impl<'a> LockedVote<'a> {
     /// Returns the proposed record as a write to this replica.
     fn write(&self) -> RowWrite<'a> {
         let VoteRequest { row, partition, n, purpose, ask, inline, epoch, .. } = *self.vote_request;
-        RowWrite { row, partition, n, purpose, record: record_of(ask), inline, epoch }
+        RowWrite { row, partition, n, purpose, record: ask.record(), inline, epoch }
     }
 }
 
 impl Replica {
-    /// Handles a `Prepare` or `Accept` for a row.
+    /// Handles a `Prepare`, `Accept` or `Offer` for a row.
     ///
     /// # Errors
     /// Returns an error if the outcome of the vote is unknown, for example after a failed sync or
@@ -147,10 +145,10 @@ impl Replica {
         &self,
         vote_request: VoteRequest<'_>,
     ) -> Result<VoteOutcome, ReplicationError> {
-        let schema = Arc::clone(self.schema(vote_request.row.table)?);
+        let schema = &**self.schema(vote_request.row.table)?;
         let proposed = match vote_request.ask {
             PaxosRequest::Prepare { .. } => None,
-            PaxosRequest::Accept { record, .. } => {
+            PaxosRequest::Accept { record, .. } | PaxosRequest::Offer { record, .. } => {
                 let info = schema.record_info(record)?;
                 check_inline(info.inline, vote_request.inline)?;
                 Some(info)
@@ -164,25 +162,25 @@ impl Replica {
         let key = vote_request.row.stored(vote_request.partition);
         let votes = votes_key(vote_request.row.table, &key);
         // Prefetch, so that the code under the row lock reads only from memory.
-        self.rows.fetch(Family::Votes, &votes).await?;
         if vote_request.row.table == TableId::Objects && proposed.is_none() {
             self.rows.fetch(Family::Inline, &key).await?;
         }
         let mut never_accepted = false;
-        let cast = self.rows.update(vote_request.row.table.family(), key.clone(), |value| {
+        let row = (vote_request.row.table.family(), key.clone());
+        let cast = self.rows.update_pair(row, Some((Family::Votes, &votes)), |value, stored| {
             let partition =
                 self.standings().partition_now(vote_request.row, vote_request.partition);
             let vote_state = self.standings().vote_state(vote_request.row.table, partition);
             let locked = LockedVote {
                 vote_request: &vote_request,
-                schema: &*schema,
+                schema,
                 vote_state,
                 key: &key,
                 votes: &votes,
                 proposed: proposed.as_ref(),
                 row: value,
             };
-            self.cast(&locked, &mut never_accepted)
+            self.cast(&locked, stored, &mut never_accepted)
         });
         match (cast.await, proposed) {
             // No part of the batch is on disk, and no part ever will be.
@@ -211,27 +209,25 @@ impl Replica {
         }
     }
 
-    /// Decides a vote under the row lock. Sets `never_accepted` if this node has never accepted
-    /// the proposed ballot.
+    /// Decides a vote under the row lock, given the `stored` acceptor state. Sets `never_accepted`
+    /// if this node has never accepted the proposed ballot.
     fn cast(
         &self,
         locked: &LockedVote<'_>,
+        stored: Option<Bytes>,
         never_accepted: &mut bool,
     ) -> Result<RowUpdate<VoteOutcome>, ReplicationError> {
         let LockedVote { vote_request, proposed, .. } = *locked;
-        self.standings().check_epoch(
-            vote_request.row.table,
-            vote_request.partition,
-            vote_request.epoch,
-        )?;
-        let stored = self.rows.newest(Family::Votes, locked.votes)?;
-        let mut acceptor = self.acceptor(locked, stored.as_ref())?;
+        let VoteRequest { row, partition, epoch, .. } = *vote_request;
+        self.standings().check_epoch(row.table, partition, epoch)?;
+        let acceptor = self.acceptor(locked, stored.as_ref());
+        if self.declines_offer(locked, acceptor.as_ref().ok()) {
+            return Ok(unchanged(PaxosResponse::Declined, None));
+        }
+        let mut acceptor = acceptor?;
         let before = acceptor.accepted().map(|held| held.ballot);
-        if let Some(rejection) = self.reject_stale_epoch(locked, before) {
-            return Ok(unchanged(
-                PaxosResponse::Refused { refusal: rejection, objection: None },
-                before,
-            ));
+        if let Some(refusal) = self.reject_stale_epoch(locked, before) {
+            return Ok(unchanged(PaxosResponse::Refused { refusal, objection: None }, before));
         }
         let request = request(locked)?;
         let electorate = vote_request.electorate.unwrap_or(locked.vote_state.electorate);
@@ -293,6 +289,21 @@ impl Replica {
         Ok(RowUpdate { batch, outcome: VoteOutcome { answer, inline, held_ballot, stored_record } })
     }
 
+    /// Returns whether the request is an offer that this node cannot confirm (rule 15). An offer
+    /// includes a `Prepare`, so it also needs the current bucket epoch and a readable `acceptor`.
+    fn declines_offer(&self, locked: &LockedVote<'_>, acceptor: Option<&Acceptor<Value>>) -> bool {
+        let VoteRequest { row, purpose, ask, .. } = *locked.vote_request;
+        let (PaxosRequest::Offer { base, .. }, Some(info)) = (ask, locked.proposed) else {
+            return false;
+        };
+        let admits = |acceptor: &Acceptor<Value>| {
+            acceptor.admits_offer(&ProductionRules, &locked.vote_state, info.ballot, *base)
+                || has_bug("offer-ignores-base")
+        };
+        !acceptor.is_some_and(admits)
+            || self.newer_bucket_epoch(row, purpose, info.ballot.era).is_some()
+    }
+
     /// Replaces the value accepted at `before` with the proposed value, and returns the resulting
     /// record. If both have the same ballot, one copy may have lost fields that an older release
     /// does not know. The more complete copy wins, because the replicas would otherwise differ
@@ -337,7 +348,7 @@ impl Replica {
                     *ballot,
                 )
             }
-            (PaxosRequest::Accept { .. }, _) => return None,
+            _ => return None,
         };
         let era = self.newer_bucket_epoch(vote_request.row, vote_request.purpose, ballot.era)?;
         Some(AcceptorRejection {
@@ -346,7 +357,7 @@ impl Replica {
         })
     }
 
-    /// Loads the acceptor from its stored state. Inline bytes are loaded only for a `Prepare`,
+    /// Loads the acceptor from its stored state. The contents are loaded only for a `Prepare`,
     /// whose round may build on them.
     fn acceptor(
         &self,
@@ -372,23 +383,23 @@ impl Replica {
         record: &[u8],
     ) -> Result<Accepted<Value>, ReplicationError> {
         let vote_request = locked.vote_request;
-        let mut held =
-            match decode_accepted(locked.schema, Bytes::copy_from_slice(record), Bytes::new()) {
-                Ok(held) => held,
-                Err(error) => return self.recover_corrupt(locked, record, error),
-            };
-        if matches!(vote_request.ask, PaxosRequest::Prepare { .. })
-            && let Some(info) = locked.schema.record_info(record)?.inline
-            && let Some(value) = &mut held.cell.content
-        {
-            value.inline = self.rows.newest(Family::Inline, locked.key)?.unwrap_or_default();
-            if let Err(error) = check_inline(Some(info), &value.inline) {
+        let info = match locked.schema.record_info(record) {
+            Ok(info) => info,
+            Err(error) => return self.recover_corrupt(locked, record, error),
+        };
+        if locked.proposed.is_some() {
+            return Ok(accepted_from_info(info, Bytes::new(), Bytes::new()));
+        }
+        let mut inline = Bytes::new();
+        if info.inline.is_some() {
+            inline = self.rows.newest(Family::Inline, locked.key)?.unwrap_or_default();
+            if let Err(error) = check_inline(info.inline, &inline) {
                 // A replica cannot vote on a corrupt record until the record is repaired (rule 9).
                 self.corrupt_rows.enqueue(vote_request.row, vote_request.partition);
                 return Err(error);
             }
         }
-        Ok(held)
+        Ok(accepted_from_info(info, Bytes::copy_from_slice(record), inline))
     }
 
     /// Reconstructs the accepted state of a corrupt record. A `Prepare` fails, because no round may
@@ -472,20 +483,12 @@ impl Replica {
     }
 }
 
-fn record_of(ask: &PaxosRequest) -> &Bytes {
-    static EMPTY: Bytes = Bytes::new();
-    match ask {
-        PaxosRequest::Prepare { .. } => &EMPTY,
-        PaxosRequest::Accept { record, .. } => record,
-    }
-}
-
 fn request(locked: &LockedVote<'_>) -> Result<Request<Value>, ReplicationError> {
     Ok(match locked.vote_request.ask {
         PaxosRequest::Prepare { ballot, inquiry } => {
             Request::Prepare { ballot: *ballot, inquiry: inquiry.clone() }
         }
-        PaxosRequest::Accept { record, .. } => {
+        PaxosRequest::Accept { record, .. } | PaxosRequest::Offer { record, .. } => {
             let info =
                 locked.proposed.cloned().map_or_else(|| locked.schema.record_info(record), Ok)?;
             let Accepted { ballot, cell } = accepted_from_info(info, record.clone(), Bytes::new());

@@ -19,6 +19,20 @@ pub(crate) enum PaxosRequest {
     /// Asks the replica to accept this record with the ballot in its version. `next` is always
     /// `None` and remains only for wire compatibility.
     Accept { record: Bytes, next: Option<Ballot> },
+    /// Asks the replica to accept this record only if its current value has the ballot `base` (rule
+    /// 15). Replicas below `SMALL_REQUEST_REVISION` cannot decode this request.
+    Offer { record: Bytes, base: Option<Ballot> },
+}
+
+impl PaxosRequest {
+    /// Returns the proposed record, which is empty for a `Prepare`.
+    pub(crate) fn record(&self) -> &Bytes {
+        static EMPTY: Bytes = Bytes::new();
+        match self {
+            Self::Prepare { .. } => &EMPTY,
+            Self::Accept { record, .. } | Self::Offer { record, .. } => record,
+        }
+    }
 }
 
 /// A replica's response to a Paxos request.
@@ -31,6 +45,8 @@ pub(crate) enum PaxosResponse {
     Accepted { ballot: Ballot, next: Option<Ballot> },
     /// The replica rejected the request and changed nothing.
     Refused { refusal: AcceptorRejection, objection: Option<Objection> },
+    /// The replica cannot confirm the base of an offer, and changed nothing.
+    Declined,
 }
 
 /// A reason outside the Paxos protocol for which a replica rejects a request.

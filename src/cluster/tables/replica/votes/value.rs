@@ -14,7 +14,7 @@ pub(crate) struct Value {
     pub(crate) record: Bytes,
     /// The inline bytes. They are omitted if no round builds on the value.
     pub(crate) inline: Bytes,
-    /// Whether the record is a tombstone.
+    /// Whether the record is known to be a tombstone. Only an acceptor depends on this field.
     pub(crate) is_tombstone: bool,
     /// The ballot of the write that first stored the value, if it was written before.
     pub(crate) origin: Option<Ballot>,
@@ -35,6 +35,12 @@ impl Value {
     ) -> Result<Self, FormatError> {
         let is_tombstone = schema.record_info(&record)?.presence == Presence::Deleted;
         Ok(Self { record, inline, is_tombstone, origin: None })
+    }
+
+    /// Creates the value of an unconditional write for a proposer, which never inspects it. Each
+    /// acceptor decodes and verifies the record.
+    pub(crate) const fn undecoded(record: Bytes, inline: Bytes) -> Self {
+        Self { record, inline, is_tombstone: false, origin: None }
     }
 
     /// Returns the record with the version for `ballot`.
