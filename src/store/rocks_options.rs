@@ -15,8 +15,11 @@ use super::descriptors::table_files_max;
 use super::meta::{Family, decode_sum, encode_sum};
 use quorate_base::types::ByteCount;
 
-/// Background threads for flushes and compactions.
-const BACKGROUND_JOBS: i32 = 2;
+/// Cores for each background thread. RocksDB gives a quarter of those threads to flushes and the
+/// rest to compactions, and needs at least one for each.
+const CORES_PER_BACKGROUND_JOB: usize = 2;
+const BACKGROUND_JOBS_MIN: i32 = 2;
+const BACKGROUND_JOBS_MAX: i32 = 16;
 /// Bloom filter bits per key. With 10 bits, about 1% of lookups for absent keys read a block.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 /// The column families in which requests look up keys that the memtable often lacks. RocksDB zeroes
@@ -82,13 +85,20 @@ pub(super) fn database_options(buffers: &WriteBufferManager, mode: DBRecoveryMod
     options.set_wal_recovery_mode(mode);
     options.set_track_and_verify_wals_in_manifest(true);
     options.set_write_buffer_manager(buffers);
-    options.set_max_background_jobs(BACKGROUND_JOBS);
+    options.set_max_background_jobs(background_jobs());
     // This limits open SST files and blob files. The indexes of SST files are in the block cache.
     options.set_max_open_files(i32::try_from(table_files_max()).unwrap_or(i32::MAX));
     options.set_keep_log_file_num(INFO_LOG_FILES_MAX);
     options.set_max_log_file_size(INFO_LOG_BYTES_MAX);
     options.set_max_manifest_file_size(16 << 20);
     options
+}
+
+/// Returns the number of flush and compaction threads. RocksDB stalls writes if they fall behind.
+fn background_jobs() -> i32 {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let jobs = i32::try_from(cores / CORES_PER_BACKGROUND_JOB).unwrap_or(i32::MAX);
+    jobs.clamp(BACKGROUND_JOBS_MIN, BACKGROUND_JOBS_MAX)
 }
 
 /// Adds the merge operands to a row's sum.
