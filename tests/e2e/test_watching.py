@@ -20,7 +20,6 @@ from membership import wait_until_replicated
 from minio_clients import MC, Shell
 from programs import stored
 from refusals import send, sign
-from test_space import at_level
 
 CREATED, REMOVED, ACCESSED = "s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:ObjectAccessed:*"
 PATIENCE = 30
@@ -93,10 +92,6 @@ class Listener(contextlib.AbstractContextManager):
 @pytest.mark.parametrize("level", ["strong", "eventual"])
 def test_every_operation_through_another_node_is_reported_in_order(cluster, level):
     bucket, s3 = new_bucket(cluster, level), cluster.nodes[1].s3(user_agent_extra="watched/1")
-    if level == "eventual":
-        # The next request of the upload reads the rows that these two write. Neither of them has an event.
-        for operation in ("CreateMultipartUpload", "UploadPart"):
-            s3.meta.events.register(f"before-sign.s3.{operation}", at_level("all"))
     with Listener(cluster.nodes[0], bucket, [CREATED, REMOVED, ACCESSED]) as listener:
         put = s3.put_object(
             Bucket=bucket, Key="a b/é+", Body=b"12345", ContentType="text/x", Metadata={"colour": "red"}

@@ -1,6 +1,7 @@
 //! Catalog tests on a simulated cluster: consistency levels, bucket changes, write conflicts, clock
 //! skew, lost data directories and slow disks.
 
+mod eventual_uploads;
 mod identities;
 mod ranges;
 mod request_costs;

@@ -36,9 +36,11 @@ use crate::versions::CLOCK_SKEW_MAX;
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::{Salt, WrappingKey};
 use quorate_base::codec::decode_format;
-use quorate_base::types::{Key, UploadId};
+use quorate_base::types::{Key, NodeId, UploadId};
+use quorate_cluster::membership::Liveness;
 use quorate_cluster::tables::{
-    ReadDetail, RowKey, ScanEntry, ScanQuery, ScanVisibility, ServiceLevel, TableId,
+    Level, ReadDetail, ReplicaPlan, RowKey, ScanEntry, ScanQuery, ScanVisibility, ServiceLevel,
+    TableId,
 };
 use quorate_registry::settings::StorageAmount;
 use quorate_registry::{BucketRecord, routing_of};
@@ -140,9 +142,40 @@ impl Uploads<'_> {
         upload: UploadId,
     ) -> Result<(UploadRow, ServiceLevel), CatalogError> {
         let row = upload_row(bucket, key, upload);
-        let read =
-            self.catalog.read(&row, ReplicationParams::of(bucket), ReadDetail::Record).await?;
+        let params = ReplicationParams::of(bucket);
+        let mut read = self.catalog.read(&row, params, ReadDetail::Record).await?;
+        if read.row.is_none()
+            && let Some(level) = self.level_of_live_replicas(bucket, &row)
+        {
+            let params = ReplicationParams { level, ..ReplicationParams::of(bucket) };
+            // The bucket's level has been met, so a failure of this read does not fail the request.
+            let wider = Box::pin(self.catalog.read(&row, params, ReadDetail::Record)).await;
+            read.row = wider.ok().and_then(|wider| wider.row);
+        }
         Ok((read.row.ok_or(CatalogError::NoSuchUpload)?, read.served))
+    }
+
+    /// Returns a level that reads all live replicas of `row`, if the bucket's level could miss a
+    /// write on one of them. Each request of an upload depends on the earlier ones, and clients
+    /// retry neither `NoSuchUpload` nor `InvalidPart`.
+    fn level_of_live_replicas(&self, bucket: &BucketRecord, row: &RowKey) -> Option<Level> {
+        let (coordinator, n) = (&self.catalog.coordinator, usize::from(bucket.n));
+        if bucket.level.overlaps(n) {
+            return None;
+        }
+        let layout = coordinator.layout().ok()?;
+        let plan =
+            ReplicaPlan::for_partition(&layout, row.partition(&layout), n, bucket.level).ok()?;
+        let (me, peers) = (coordinator.context().node, coordinator.peers());
+        let is_down = |node: &&NodeId| **node != me && peers.liveness(**node) == Liveness::Down;
+        match plan.owners.iter().filter(is_down).count() {
+            0 => Some(Level::All),
+            down => {
+                let live = n.min(plan.owners.len()).saturating_sub(down);
+                let level = bucket.level.with_reads(u8::try_from(live).ok()?, n);
+                (live > bucket.level.reads(n)).then_some(level)
+            }
+        }
     }
 
     /// Returns an open upload and the properties that it was created with.
@@ -316,19 +349,25 @@ impl Uploads<'_> {
     ) -> Result<Vec<StoredPart>, CatalogError> {
         let mut parts = Vec::new();
         let mut from = after_part(key, upload, after);
+        let mut wider = self.level_of_live_replicas(bucket, &upload_row(bucket, key, upload));
         while parts.len() < max {
             let query = ScanQuery {
                 table: TableId::Uploads,
                 slices: vec![routing_of(bucket, key)],
                 prefix: parts_prefix(key, upload),
                 delimiter: None,
-                from,
+                from: from.clone(),
                 max: (max - parts.len()).min(1000),
                 n: usize::from(bucket.n),
-                level: bucket.level,
+                level: wider.unwrap_or(bucket.level),
                 shown: ScanVisibility::Ordinary,
             };
-            let page = self.catalog.coordinator.scan(&query).await?;
+            let page = self.catalog.coordinator.scan(&query).await;
+            // The request stays available at the bucket's own level.
+            if page.is_err() && wider.take().is_some() {
+                continue;
+            }
+            let page = page?;
             for entry in page.entries {
                 parts.extend(stored_part(&entry)?);
             }
