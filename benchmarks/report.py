@@ -8,7 +8,6 @@ boto3. The manual page describes the method.
 import argparse
 import contextlib
 import functools
-import json
 import os
 import re
 import subprocess
@@ -31,6 +30,9 @@ START, END = "<!-- benchmarks/report.py writes from here. -->", "<!-- benchmarks
 RIVALS = {"minio": "minio-server", "seaweedfs": "seaweedfs", "garage": "garage"}
 LOOPBACK_MTU = 65536
 WIDENING_SECONDS_MAX = 600
+CODED_NODES = 4
+# Quorate's own cache of popular objects would survive an eviction of the page cache.
+NO_READ_CACHE = '[limits]\nread_cache = "0B"\n'
 
 # The results by workload and store.
 Results = dict[str, dict[str, Result]]
@@ -44,10 +46,7 @@ def collect(results: Results, name: str, store: Store) -> None:
 def wait_until_widened(node: Node) -> None:
     """Waits for the metadata replicas that the first erasure-coded object adds, because they are no cost of a PUT."""
     for _ in range(WIDENING_SECONDS_MAX):
-        command = [str(node.binary), "status", "--output=json"]
-        status = json.loads(subprocess.run(command, env=node.environment, capture_output=True, check=False).stdout)
-        # Four nodes cannot hold the five metadata replicas of 2+2, so this advice remains.
-        is_widened = any(it["next"] == "add a storage node" for it in status["health"]["findings"])
+        is_widened = node.run("bucket", "info", "bench")["redundancy"]["metadata_replicas"] == CODED_NODES
         if is_widened and not node.run("layout", "show")["is_moving"]:
             return
         time.sleep(1)
@@ -67,8 +66,9 @@ def compare_s3(program: Path, seconds: int, versions: dict[str, str]) -> Results
                 collect(results, name, store)
                 versions[name] = store.running.version
     # Only one store holds large objects at a time, which limits the disk space.
-    coded = functools.partial(contenders.quorate, program, 4, '[classes]\nSTANDARD = "2+2"')
-    for name, start in {"Quorate": starts["Quorate"], "Quorate 2+2": coded, **starts}.items():
+    replicated = functools.partial(contenders.quorate, program, 3, NO_READ_CACHE)
+    coded = functools.partial(contenders.quorate, program, CODED_NODES, NO_READ_CACHE + '[classes]\nSTANDARD = "2+2"')
+    for name, start in {"Quorate": replicated, "Quorate 2+2": coded, **contenders.installed()}.items():
         print(f"{name}: large_objects", file=sys.stderr)
         with start() as running:
             store = Store(program, running, seconds)
@@ -83,9 +83,11 @@ def compare_kv(program: Path, seconds: int, versions: dict[str, str]) -> Results
     load = argparse.Namespace(seconds=seconds, concurrency=32, keys=10_000, size=1024)
     generator = kv.build_generator()
     results: Results = {}
-    for name, cluster in {"Quorate": kv.quorate(program), "etcd": kv.etcd(kv.install_etcd())}.items():
+    stores = [("Quorate", kv.quorate, program), ("etcd", kv.etcd, kv.install_etcd())]
+    # The mirrored order cancels a steady change in the machine's speed.
+    for name, start, binary in [*stores, *reversed(stores)]:
         print(f"{name}: key-value requests", file=sys.stderr)
-        with cluster as running:
+        with start(binary) as running:
             measured, versions[name] = kv.measure(generator, name.lower(), running, load), running.version
         for operation, title in kv.OPERATIONS.items():
             figures = measured[operation]
@@ -118,7 +120,7 @@ def section(title: str, results: Results) -> list[str]:
         "This table shows the server CPU time per request. Quorate uses the least where the ratio is above 1.",
         "\n".join(row + ratio for row, ratio in zip(costs, ratios, strict=True)),
         "This table shows the requests per second, with the p99 latency in parentheses.",
-        "\n".join(table(results, lambda it: f"{it.requests / it.seconds:,.0f} ({it.p99_ms:,.0f} ms)")),
+        "\n".join(table(results, lambda it: f"{it.requests / it.seconds:,.0f} ({it.p99_ms:,.1f} ms)")),
     ]
 
 
@@ -153,7 +155,7 @@ def main() -> None:
         *section("S3 API", objects),
         *section("Key-value API", values),
         "### Notifications",
-        events.compare(program, rounds=1, seconds=seconds),
+        events.compare(program, rounds=3, seconds=seconds),
     ]
     CHART.write_text(chart.draw({title: {name: it.cost() for name, it in of.items()} for title, of in panels.items()}))
     page = PAGE.read_text()

@@ -95,9 +95,9 @@ def small_objects(store: Store) -> None:
         objects = f"--prefix small-{written}/ --size 4KiB"
         keys = store.run("PUT 4 KiB", f"put {objects}")
         written += keys
-        evict_page_cache()
         for workload, operation in later.items():
             if store.remaining(workload) > 0:
+                evict_page_cache()
                 arguments = f"{operation} {objects} --keys {keys} --skip-fill --once"
                 store.run(workload, arguments, max(1, store.remaining(workload)))
 
