@@ -408,6 +408,7 @@ def test_rotating_the_cluster_secret(small_cluster: NewCluster) -> None:
         steps.run("secret rewrap")
         steps.wait("secret status", "It is safe to drop the previous secret")
         for node in cluster.nodes:
+            steps.run("ok-to-stop", on=node)
             node.stop()
             node.write_config(secret=new)
             node.start()

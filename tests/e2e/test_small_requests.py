@@ -1,0 +1,71 @@
+"""Batches and Paxos offers take effect on real nodes, and offers wait for the last upgrade."""
+
+from collections.abc import Callable
+
+import pytest
+
+from cluster import Cluster, Node, until
+from prerequisites import former_binary
+from refusals import refused
+from test_upgrade import upgrade
+
+OFFERS = "quorate_strong_offers_total"
+
+
+def swap_through(nodes: list[Node], bucket: str) -> None:
+    """Replaces an object conditionally through each node, and checks that a stale condition fails there."""
+    clients, target = [node.s3() for node in nodes], {"Bucket": bucket, "Key": "swapped"}
+    etag = clients[0].put_object(**target, Body=b"first")["ETag"]
+    for number, s3 in enumerate(clients):
+        body = str(number).encode()
+        stale, etag = etag, s3.put_object(**target, Body=body, IfMatch=etag)["ETag"]
+        with refused("PreconditionFailed", status=412):
+            s3.put_object(**target, Body=b"stale", IfMatch=stale)
+        assert {reader.get_object(**target)["Body"].read() for reader in clients} == {body}
+
+
+def swap_until_offered(cluster: Cluster, bucket: str) -> None:
+    """Repeats the swaps, because a node suspends its offers while its disk is slow."""
+    before = {node: node.metric(OFFERS) for node in cluster.nodes}
+
+    def have_all_offered() -> bool:
+        swap_through(cluster.nodes, bucket)
+        return all(node.metric(OFFERS) > count for node, count in before.items())
+
+    until(have_all_offered, 60, cluster.tails)
+
+
+def test_conditional_writes_use_offers(cluster: Cluster, bucket: str) -> None:
+    swap_until_offered(cluster, bucket)
+
+
+def test_concurrent_requests_share_batches(cluster: Cluster, bucket: str) -> None:
+    node = cluster.nodes[0]
+    s3 = node.s3()
+
+    def saved_sends() -> float:
+        # Batches are read last, so concurrent traffic can only lower the result.
+        return node.metric("quorate_peer_batched_messages_total") - node.metric("quorate_peer_batches_total")
+
+    # The node deletes the keys of one request concurrently.
+    keys = [{"Key": str(number)} for number in range(100)]
+    for key in keys:
+        s3.put_object(Bucket=bucket, Body=b"", **key)
+    before = saved_sends()
+
+    assert len(s3.delete_objects(Bucket=bucket, Delete={"Objects": keys})["Deleted"]) == len(keys)
+
+    assert saved_sends() - before >= len(keys) / 4
+
+
+@pytest.mark.upgrade("0e08512")
+def test_no_offer_is_sent_to_an_older_replica(new_cluster: Callable[..., Cluster]) -> None:
+    cluster = new_cluster(3, binary=former_binary("0e08512"))
+    cluster.nodes[0].s3().create_bucket(Bucket="mixed")
+    for node in cluster.nodes:
+        swap_through(cluster.nodes, "mixed")
+        assert [it.metric(OFFERS) for it in cluster.nodes] == [0, 0, 0]
+        upgrade(node)
+        cluster.wait_until_connected()
+
+    swap_until_offered(cluster, "mixed")
