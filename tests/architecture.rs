@@ -18,6 +18,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("base/ring", 2),
     ("base/merkle", 2),
     ("base/env", 2),
+    ("network/headers", 2),
     ("base/consensus", 3),
     ("store", 3),
     ("network/net", 3),
@@ -107,6 +108,7 @@ const IO_APIS: &[&str] = &[
 /// Path prefixes of the production implementations of the I/O traits, and of code that the
 /// simulation does not run.
 const IO_MODULES: &[&str] = &[
+    "base/env/bulk_runtime.rs",
     "store/direct_io.rs",
     "store/os_disk.rs",
     "store/page_cache.rs",

@@ -9,7 +9,7 @@ use quorate_catalog::{KvConditions, KvTag, KvTags};
 use quorate_network::signature::RequestParts;
 
 use super::error::KvError;
-use quorate_network::http::HeaderLookup as _;
+use quorate_network::headers::HeaderLookup as _;
 
 /// The request header that sets a TTL, and the response header with the remaining seconds.
 pub(super) const TTL: &str = "x-quorate-ttl";

@@ -16,7 +16,7 @@ use super::headers::{self, LEVEL};
 use super::response::CONTEXT;
 use super::route::Operation;
 use super::waiting::WAIT_SECONDS_MAX;
-use quorate_network::http::HeaderLookup as _;
+use quorate_network::headers::HeaderLookup as _;
 
 /// Request headers that select unsupported features.
 const UNSUPPORTED_HEADERS: [&str; 6] = [

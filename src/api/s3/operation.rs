@@ -19,7 +19,7 @@ use super::request::Request;
 use super::request::headers;
 use super::request::router::{self, Route};
 use quorate_base::types::boxed_future;
-use quorate_network::http::HeaderLookup as _;
+use quorate_network::headers::HeaderLookup as _;
 
 /// Default size limit for a request document.
 const DEFAULT_DOCUMENT_BYTES_MAX: usize = 1 << 20;

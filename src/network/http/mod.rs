@@ -27,7 +27,6 @@ pub mod admission;
 mod bulk;
 mod connection;
 mod drain;
-mod header_lookup;
 mod health;
 mod limits;
 mod linger;
@@ -44,7 +43,6 @@ mod tls_version;
 mod tests;
 
 pub use connection::Caller;
-pub use header_lookup::HeaderLookup;
 pub use health::HealthCheck;
 pub use limits::Limits;
 pub use listener::{Environment, ListenError, Listener, LiveLimits, Server, router};

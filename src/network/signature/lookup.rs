@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::authenticated::SigningCredential;
 use super::error::{AuthCode, AuthError};
 use super::request_parts::RequestParts;
-use crate::http::HeaderLookup as _;
+use crate::headers::HeaderLookup as _;
 
 /// The header, query parameter or form field that carries a session token.
 pub(super) const TOKEN_NAME: &str = "x-amz-security-token";

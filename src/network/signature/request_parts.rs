@@ -6,7 +6,7 @@ use rustls::ProtocolVersion as TlsVersion;
 
 use super::error::{AuthCode, AuthError};
 use super::percent;
-use crate::http::HeaderLookup as _;
+use crate::headers::HeaderLookup as _;
 
 /// The decoded query parameters, in the order in which the client sent them.
 #[derive(Debug, Default)]

@@ -32,7 +32,7 @@ use super::caller::Caller;
 use super::context::{AccessContext, ObjectState};
 use super::permission::{Action, Requirement, requirement};
 use super::upload_creation::UploadCreation;
-use quorate_network::http::HeaderLookup as _;
+use quorate_network::headers::HeaderLookup as _;
 
 /// The `Via` header of the requests that the website endpoint makes. A client that sends it learns
 /// only what the website would tell it.

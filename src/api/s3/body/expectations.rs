@@ -10,7 +10,7 @@ use super::digests;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::Request;
 use quorate_catalog::ChecksumAlgorithm;
-use quorate_network::http::HeaderLookup as _;
+use quorate_network::headers::HeaderLookup as _;
 use quorate_network::signature::Payload;
 
 /// The kind of body that an operation expects.

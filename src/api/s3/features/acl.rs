@@ -4,7 +4,7 @@ use http::HeaderMap;
 
 use crate::s3::error::{Code, S3Error};
 use crate::s3::xml::{self, Element, Schema, Xml};
-use quorate_network::http::HeaderLookup as _;
+use quorate_network::headers::HeaderLookup as _;
 use quorate_registry::settings::{Acl, CannedAcl, Grant, Grantee, Ownership, Permission};
 use quorate_registry::{BucketRecord, OwnerId, Registry};
 

@@ -21,7 +21,7 @@ use quorate_registry::KeyName;
 use quorate_registry::settings::{DefaultEncryption, DefaultKey};
 
 use super::kms::{self, BUCKET_KEY, CONTEXT, KEY_ID, key_name};
-use quorate_network::http::HeaderLookup as _;
+use quorate_network::headers::HeaderLookup as _;
 
 /// The header that selects SSE-S3 or SSE-KMS.
 pub(crate) const METHOD: &str = "x-amz-server-side-encryption";

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::Request;
 use quorate_catalog::{KmsAttributes, is_managed_key_id, key_name_of_id};
-use quorate_network::http::HeaderLookup as _;
+use quorate_network::headers::HeaderLookup as _;
 use quorate_registry::KeyName;
 
 /// The header that names the key.

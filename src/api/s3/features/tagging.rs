@@ -5,7 +5,7 @@ use http::HeaderMap;
 use crate::s3::error::{Code, S3Error};
 use crate::s3::percent;
 use crate::s3::xml::{self, Element, Schema, Xml};
-use quorate_network::http::HeaderLookup as _;
+use quorate_network::headers::HeaderLookup as _;
 use quorate_registry::settings::{InvalidTag, Tags};
 
 /// Maximum number of tags on an object, as in AWS.

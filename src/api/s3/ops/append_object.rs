@@ -14,7 +14,7 @@ use crate::s3::request::headers::{CLASS_HEADER, WRITE_OFFSET_HEADER};
 use quorate_catalog::{AppendError, NewObject, ObjectRecord, PutReceipt, WriteCondition};
 
 use super::put_object::PutObject;
-use quorate_network::http::HeaderLookup as _;
+use quorate_network::headers::HeaderLookup as _;
 
 /// The response header that reports the object's size, which is the offset of the next append.
 pub(super) const OBJECT_SIZE_HEADER: &str = "x-amz-object-size";

@@ -6,7 +6,7 @@ use http::HeaderMap;
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
 use quorate_catalog::{ExpectedAttributes, ObjectRecord, WriteCondition};
-use quorate_network::http::HeaderLookup as _;
+use quorate_network::headers::HeaderLookup as _;
 
 /// The result of evaluating the conditional headers against an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

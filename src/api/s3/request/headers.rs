@@ -7,7 +7,7 @@ use crate::s3::features::encryption;
 use crate::s3::request::{Request, SIGNATURE_PARAMETERS};
 use quorate_catalog::NewObject;
 use quorate_cluster::tables::{Level, ParseLevelError};
-use quorate_network::http::HeaderLookup as _;
+use quorate_network::headers::HeaderLookup as _;
 use quorate_registry::MAX_REPLICATION_FACTOR;
 use quorate_registry::settings::StorageClass;
 

@@ -3,7 +3,7 @@
 
 use crate::s3::error::{Code, S3Error};
 use crate::s3::request::Request;
-use quorate_network::http::HeaderLookup as _;
+use quorate_network::headers::HeaderLookup as _;
 use quorate_sync::bucket_replication::exact::QUERY_PARAMETER;
 
 /// The result of routing. Every variant except the last two is an operation.
