@@ -6,7 +6,7 @@ use crate::error::CatalogError;
 use crate::row_keys::upload_row;
 use crate::rows::{AttemptProgress, UploadKind, UploadRow, UploadState};
 use quorate_base::types::{ExponentialBackoff, Key, UploadId};
-use quorate_cluster::tables::{Outcome, ServiceLevel};
+use quorate_cluster::tables::{Outcome, Record, ServiceLevel};
 use quorate_registry::BucketRecord;
 
 use super::handle::Uploads;
@@ -49,8 +49,8 @@ impl Uploads<'_> {
         let kind = UploadKind::Upload { initiated, object, state: UploadState::Aborted };
         let row = upload_row(bucket, key, upload);
         let started_at = self.catalog.coordinator.context().now();
-        let (_, served) = self.write_upload(bucket, &row, kind, started_at).await?;
-        let is_aborted = self.is_aborted(bucket, key, upload).await;
+        let (written, served) = self.write_upload(bucket, &row, kind, started_at).await?;
+        let is_aborted = self.is_aborted(bucket, key, upload, &written).await;
         match is_aborted.map_err(CatalogError::after_durable_step)? {
             true => Ok(served),
             false => Err(CatalogError::NoSuchUpload),
@@ -64,12 +64,15 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
+        written: &UploadRow,
     ) -> Result<bool, CatalogError> {
         let clock = &self.catalog.coordinator.context().clock;
         let deadline = self.catalog.retry_deadline();
         let mut pause = POLL_BACKOFF.first();
         loop {
-            let (row, _) = self.read_upload(bucket, key, upload).await?;
+            let (found, _) = self.read_upload(bucket, key, upload).await?;
+            // If the quorums do not overlap, the read can miss this request's own write.
+            let row = written.clone().merge(found);
             if !matches!(row.kind, UploadKind::Upload { state: UploadState::Aborted, .. }) {
                 return Ok(false);
             }
