@@ -1,5 +1,7 @@
 """Batches and Paxos offers take effect on real nodes, and offers wait for the last upgrade."""
 
+import re
+import urllib.request
 from collections.abc import Callable
 
 import pytest
@@ -10,6 +12,12 @@ from refusals import refused
 from test_upgrade import upgrade
 
 OFFERS = "quorate_strong_offers_total"
+
+
+def hits(node: Node) -> int:
+    """Returns the number of offers that decided their write."""
+    with urllib.request.urlopen(f"{node.admin_url}/metrics", timeout=5) as response:
+        return sum(map(int, re.findall(OFFERS + r'\{outcome="hit"\} (\d+)', response.read().decode())))
 
 
 def swap_through(nodes: list[Node], bucket: str) -> None:
@@ -26,11 +34,11 @@ def swap_through(nodes: list[Node], bucket: str) -> None:
 
 def swap_until_offered(cluster: Cluster, bucket: str) -> None:
     """Repeats the swaps, because a node suspends its offers while its disk is slow."""
-    before = {node: node.metric(OFFERS) for node in cluster.nodes}
+    before = {node: hits(node) for node in cluster.nodes}
 
     def have_all_offered() -> bool:
         swap_through(cluster.nodes, bucket)
-        return all(node.metric(OFFERS) > count for node, count in before.items())
+        return all(hits(node) > count for node, count in before.items())
 
     until(have_all_offered, 60, cluster.tails)
 
