@@ -8,6 +8,7 @@ boto3. The manual page describes the method.
 import argparse
 import contextlib
 import functools
+import json
 import os
 import re
 import subprocess
@@ -20,7 +21,7 @@ import chart
 import contenders
 import events
 import kv
-from s3_comparison import SMALL_STAGES, Result, Store, large_objects
+from s3_comparison import SMALL_STAGES, WORKLOADS, Result, Store, large_objects
 from tenants import Node
 
 PAGE = contenders.ROOT / "docs/benchmarks.md"
@@ -41,6 +42,12 @@ Results = dict[str, dict[str, Result]]
 def collect(results: Results, name: str, store: Store) -> None:
     for workload, result in store.results.items():
         results.setdefault(workload, {})[name] = result
+
+
+def packaged_version(package: str) -> str:
+    """Returns the version of a conda package, because the binary of Garage reports only a commit."""
+    record = next((kv.CACHE / "e2e-sdks" / package / "conda-meta").glob(f"{package}-[0-9]*.json"))
+    return str(json.loads(record.read_text())["version"])
 
 
 def wait_until_widened(node: Node) -> None:
@@ -64,7 +71,7 @@ def compare_s3(program: Path, seconds: int, versions: dict[str, str]) -> Results
                 print(f"{name}: {stage.__name__}", file=sys.stderr)
                 stage(store)
                 collect(results, name, store)
-                versions[name] = store.running.version
+                versions[name] = store.running.version or packaged_version(RIVALS[name.lower()])
     # Only one store holds large objects at a time, which limits the disk space.
     replicated = functools.partial(contenders.quorate, program, 3, NO_READ_CACHE)
     coded = functools.partial(contenders.quorate, program, CODED_NODES, NO_READ_CACHE + '[classes]\nSTANDARD = "2+2"')
@@ -76,7 +83,7 @@ def compare_s3(program: Path, seconds: int, versions: dict[str, str]) -> Results
                 wait_until_widened(Node(program, running))
             large_objects(store)
             collect(results, name, store)
-    return results
+    return dict(sorted(results.items(), key=lambda item: WORKLOADS.index(item[0])))
 
 
 def compare_kv(program: Path, seconds: int, versions: dict[str, str]) -> Results:

@@ -13,6 +13,12 @@ import contenders
 
 CLIENTS = 16
 CACHED_KEYS = {"4 KiB": 1000, "10 MiB": 24}
+# The order in which the workloads are shown. Each line is one row of the chart.
+WORKLOADS = [
+    *("PUT 4 KiB", "PUT 64 KiB", "DELETE"),
+    *("GET 4 KiB, first read", "GET 4 KiB, cached", "List 1,000 keys"),
+    *("PUT 10 MiB", "GET 10 MiB, from disk", "GET 10 MiB, cached"),
+]
 
 
 @dataclasses.dataclass
