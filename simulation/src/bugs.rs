@@ -326,6 +326,11 @@ pub const NAMED: &[Bug] = &[
         "a compare-and-swap overwrites a write that it did not see",
     ),
     test(
+        ("declined-offer-waits", "A declined offer waits a whole phase for the other peer."),
+        ("strong", "offers::swap_does_not_wait_for_a_silent_peer_after_a_decline"),
+        "a compare-and-swap stalls although a majority responds",
+    ),
+    test(
         ("pending-entry-purged", "An undelivered deletion counts as a tombstone."),
         ("strong", "replicas::entries::deletion_outlasts_an_outage_and_is_then_purged"),
         "a deleted value stays",

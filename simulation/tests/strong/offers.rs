@@ -16,6 +16,9 @@ use crate::strong::harness::{TestCluster, id, key, with_cluster};
 
 const DECIDED: &str = "an offer decides a write";
 const DECLINED: &str = "a replica declines an offer";
+/// The minimum latency of a delayed link. Even its maximum, which is twice as long, lets a response
+/// arrive before a declined offer is abandoned.
+const LINK_DELAY: Duration = Duration::from_millis(100);
 
 fn count(harness: &TestCluster, probe: &str) -> u64 {
     harness.cluster.coverage().passed().get(probe).copied().unwrap_or_default()
@@ -50,7 +53,7 @@ async fn register_bucket(harness: &TestCluster) -> Arc<BucketRecord> {
 
 fn delay_second_to_third(harness: &TestCluster) {
     let network = harness.cluster.world().network();
-    network.set_quality(id(2), id(3), network.usual_quality().slow(Duration::from_millis(300)));
+    network.set_quality(id(2), id(3), network.usual_quality().slow(LINK_DELAY));
 }
 
 /// Writes the key through node 2 over a link that delays the write to node 3, and returns its ETag.
@@ -180,6 +183,23 @@ fn stale_gateway_learns_the_outcome_of_an_offer_to_an_unreachable_peer() {
 
         assert!(matches!(swapped, Err(CatalogError::ConditionFailed)), "{swapped:?}");
         assert_eq!(count(&harness, DECLINED), 1);
+    });
+}
+
+#[test]
+fn swap_does_not_wait_for_a_silent_peer_after_a_decline() {
+    with_cluster(129, Level::Strong, |harness| async move {
+        first_value(&harness).await;
+        let current = write_past_third_node(&harness).await;
+        harness.isolate(2);
+        let started = harness.cluster.world().time().elapsed();
+
+        swap(&harness, 1, current, "third").await.unwrap();
+
+        let elapsed = harness.cluster.world().time().elapsed() - started;
+        assert!(elapsed < Duration::from_secs(1), "{elapsed:?}");
+        assert_eq!((count(&harness, DECIDED), count(&harness, DECLINED)), (0, 1));
+        assert_eq!(harness.text(3, "k").await.as_deref(), Some("third"));
     });
 }
 

@@ -324,16 +324,18 @@ impl ProposerDriver {
     }
 
     /// Handles responses until the proposer has a next step or the current request times out.
+    /// Returns [`Step::Wait`] if a response has changed the timeout.
     async fn await_response(&mut self, deadline: Monotonic) -> Step<Value> {
         if self.is_preparing && self.is_rewrite() {
             return Box::pin(self.await_all_responses(deadline)).await;
         }
-        let mut timeout = self.coordinator.context.clock.sleep_until(self.until.min(deadline));
+        let until = self.request_timeout();
+        let mut timeout = self.coordinator.context.clock.sleep_until(until.min(deadline));
         while let Either::Left((Some(response), _)) =
             select(self.responses.next(), &mut timeout).await
         {
             match self.handle_response(response) {
-                Step::Wait => {}
+                Step::Wait if self.request_timeout() == until => {}
                 step => return step,
             }
         }

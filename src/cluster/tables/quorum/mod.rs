@@ -89,8 +89,8 @@ pub struct Timeouts {
     /// The delay before a read sends a hedged request to an additional replica. The default is 100
     /// ms.
     pub hedge: Duration,
-    /// The delay before a sloppy write uses a fallback node for a replica that has not responded.
-    /// The default is 250 ms.
+    /// The delay before a sloppy write uses a fallback node for a replica that has not responded,
+    /// and before a declined Paxos offer is abandoned. The default is 250 ms.
     pub silent: Duration,
 }
 
