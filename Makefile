@@ -140,7 +140,7 @@ site-kill: ## Kill all nodes of one local site (SITE=east)
 site-start: ## Start the nodes of one local site again (SITE=east)
 	@scripts/local-sites.sh start-site "$(SITE)"
 
-bench: ## Benchmark the local cluster (BENCH_ARGS="put --bucket b --size 1MiB --duration 10s")
+bench: ## Benchmark the local cluster (BENCH_ARGS="put --bucket bench --size 1MiB --duration 10s")
 	@$(CLUSTER) bench $(BENCH_ARGS)
 
 benchmarks: release fault-deps ## Compare Quorate with MinIO, SeaweedFS and Garage, if their binaries are on PATH
