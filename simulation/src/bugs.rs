@@ -326,7 +326,7 @@ pub const NAMED: &[Bug] = &[
         "a compare-and-swap overwrites a write that it did not see",
     ),
     test(
-        ("declined-offer-waits", "A declined offer waits a whole phase for the other peer."),
+        ("round-waits-for-silent-replica", "A rejected round waits a whole phase for a replica."),
         ("strong", "offers::swap_does_not_wait_for_a_silent_peer_after_a_decline"),
         "a compare-and-swap stalls although a majority responds",
     ),

@@ -204,6 +204,30 @@ fn swap_does_not_wait_for_a_silent_peer_after_a_decline() {
 }
 
 #[test]
+fn preempted_swap_does_not_wait_for_a_silent_peer() {
+    with_cluster(130, Level::Strong, |harness| async move {
+        let etag = first_value(&harness).await;
+        harness.isolate(3);
+        let started = harness.cluster.world().time().elapsed();
+
+        let swaps = (swap(&harness, 1, etag.clone(), "one"), swap(&harness, 2, etag, "two"));
+        let results = futures_util::future::join(swaps.0, swaps.1).await;
+
+        assert!(
+            matches!(
+                results,
+                (Ok(_), Err(CatalogError::ConditionFailed))
+                    | (Err(CatalogError::ConditionFailed), Ok(_))
+            ),
+            "{results:?}"
+        );
+        // A whole phase takes 2.5 s. The loser may wait half as long for a turn from the silent peer.
+        let elapsed = harness.cluster.world().time().elapsed() - started;
+        assert!(elapsed < Duration::from_millis(2_500), "{elapsed:?}");
+    });
+}
+
+#[test]
 fn slow_disk_of_the_gateway_delays_only_the_first_swap() {
     with_cluster(127, Level::Strong, |harness| async move {
         let (mut etag, world) = (first_value(&harness).await, harness.cluster.world());

@@ -324,18 +324,18 @@ impl ProposerDriver {
     }
 
     /// Handles responses until the proposer has a next step or the current request times out.
-    /// Returns [`Step::Wait`] if a response has changed the timeout.
+    /// Returns [`Step::Wait`] if a response has shortened the timeout.
     async fn await_response(&mut self, deadline: Monotonic) -> Step<Value> {
         if self.is_preparing && self.is_rewrite() {
             return Box::pin(self.await_all_responses(deadline)).await;
         }
-        let until = self.request_timeout();
+        let until = self.until;
         let mut timeout = self.coordinator.context.clock.sleep_until(until.min(deadline));
         while let Either::Left((Some(response), _)) =
             select(self.responses.next(), &mut timeout).await
         {
             match self.handle_response(response) {
-                Step::Wait if self.request_timeout() == until => {}
+                Step::Wait if self.until == until => {}
                 step => return step,
             }
         }
@@ -397,6 +397,7 @@ impl ProposerDriver {
 
     pub(super) fn handle_response(&mut self, response: VoteResponse) -> Step<Value> {
         self.advance_offer(&response);
+        self.shorten_timeout(&response);
         let VoteResponse { from, request, result: reply } = response;
         let is_current = request == self.request_number;
         self.voting.remove(&from);

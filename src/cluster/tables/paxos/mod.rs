@@ -32,6 +32,7 @@ mod operation;
 mod registry_sync;
 mod resolve;
 mod response;
+mod silent_replicas;
 mod state;
 mod turns;
 mod voter_recovery;

@@ -7,8 +7,7 @@
 //! - *The local replica is stale.* Both peers decline, so no replica has stored the value. An
 //!   ordinary round follows without a pause.
 //! - *One peer is stale.* It receives an ordinary `Accept` once the other peer has accepted.
-//! - *One peer is stale and the other is silent.* The offer times out early, because this node and
-//!   the stale peer can finish an ordinary round.
+//!   If the other peer is silent, the offer times out early.
 //! - *The local disk is slow, or the peers do not respond.* This node makes no offers for a while.
 //!   An ordinary round does not wait for the local disk, and its `Prepare` fails without effect.
 
@@ -24,8 +23,7 @@ use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::votes::message::PaxosRequest;
 use crate::tables::replica::votes::value::Value;
 use quorate_base::consensus::{AcceptorRequest, Offer, Outcome, Step};
-use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{Monotonic, deadline_in, metrics, probe, timeout_at};
+use quorate_base::env::{deadline_in, metrics, probe, timeout_at};
 use quorate_base::types::NodeId;
 
 use super::driver::{ProposerDriver, SafetyRules};
@@ -59,8 +57,6 @@ pub(super) struct SentOffer {
     offer: Offer,
     record: Bytes,
     inline: Bytes,
-    /// The early timeout that applies while one peer has declined and neither has accepted.
-    abandon_at: Option<Monotonic>,
 }
 
 impl ProposerDriver {
@@ -107,8 +103,7 @@ impl ProposerDriver {
             (body, inline) = self.begin_request(&accept)?;
             let record = body.record().clone();
             body = PaxosRequest::Offer { record: record.clone(), base: offer.base() };
-            let sent = SentOffer { offer, record, inline: inline.clone(), abandon_at: None };
-            self.offer = Some(Box::new(sent));
+            self.offer = Some(Box::new(SentOffer { offer, record, inline: inline.clone() }));
             self.offer_use = OfferUse::Used;
         }
         for &peer in self.plan.owners.iter().filter(|replica| **replica != me) {
@@ -125,13 +120,10 @@ impl ProposerDriver {
             VoteResult::Declined => {
                 probe::sometimes("a replica declines an offer");
                 sent.offer.record_decline(response.from);
-                let (context, timeouts) = (&self.coordinator.context, &self.coordinator.timeouts);
-                sent.abandon_at = Some(deadline_in(&*context.clock, timeouts.silent));
             }
             VoteResult::NotDelivered(_) | VoteResult::Unknown(_) => {}
         }
         for replica in sent.offer.release(&SafetyRules) {
-            sent.abandon_at = None;
             let accept = PaxosRequest::Accept { record: sent.record.clone(), next: None };
             let mut vote = self.vote_of(replica, accept, sent.inline.clone());
             // The other peer's response may end the operation before this vote is polled. The vote
@@ -142,14 +134,6 @@ impl ProposerDriver {
             self.responses.push(vote);
         }
         self.offer = Some(sent);
-    }
-
-    /// Returns the time at which the current request times out.
-    pub(super) fn request_timeout(&self) -> Monotonic {
-        match self.offer.as_ref().and_then(|sent| sent.abandon_at) {
-            Some(early) if !has_bug("declined-offer-waits") => early.min(self.until),
-            _ => self.until,
-        }
     }
 
     pub(super) fn suspend_offers(&self) {

@@ -90,7 +90,7 @@ pub struct Timeouts {
     /// ms.
     pub hedge: Duration,
     /// The delay before a sloppy write uses a fallback node for a replica that has not responded,
-    /// and before a declined Paxos offer is abandoned. The default is 250 ms.
+    /// and before a preempted or declined Paxos request times out. The default is 250 ms.
     pub silent: Duration,
 }
 
