@@ -38,7 +38,9 @@ pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
 pub const REVISION: &str = "revision";
 /// The feature revision of this release. Raise it for a feature that older members would ignore or
 /// misread.
-pub const CURRENT_REVISION: u32 = SMALL_REQUEST_REVISION;
+pub const CURRENT_REVISION: u32 = GRAY_FAILURE_REVISION;
+/// The revision that tolerates a member with a wrong clock, a rolled-back or hung disk, or a slow link.
+pub const GRAY_FAILURE_REVISION: u32 = 9;
 /// The feature revision that introduced the protocol changes that save round trips in small writes.
 pub const SMALL_REQUEST_REVISION: u32 = 8;
 /// The feature revision that introduced storage media, and the indexes and messages that keep
