@@ -13,6 +13,7 @@
 
 mod aliases;
 mod seeks;
+mod stalls;
 
 pub mod body;
 pub mod bugs;

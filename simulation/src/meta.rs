@@ -21,6 +21,7 @@ use rand::{Rng, SeedableRng};
 use crate::costs;
 use crate::io_counters;
 use crate::power::{Power, Step};
+use crate::stalls::Device;
 
 type Rows = BTreeMap<(Family, Bytes), Bytes>;
 
@@ -32,6 +33,7 @@ type Rows = BTreeMap<(Family, Bytes), Bytes>;
 pub struct MemMeta {
     state: Arc<RwLock<State>>,
     power: Power,
+    pub(crate) device: Device,
 }
 
 #[derive(Clone, Default)]
@@ -48,14 +50,14 @@ impl MemMeta {
     /// Creates an empty store.
     #[must_use]
     pub fn new(power: Power) -> Self {
-        Self { state: Arc::default(), power }
+        Self { state: Arc::default(), power, device: Device::default() }
     }
 
     /// Creates a store that contains `rows`, as if restored from a backup.
     #[must_use]
     pub fn holding(rows: BTreeMap<(Family, Bytes), Bytes>, power: Power) -> Self {
         let state = State { rows, ..State::default() };
-        Self { state: Arc::new(RwLock::new(state)), power }
+        Self { state: Arc::new(RwLock::new(state)), power, device: Device::default() }
     }
 
     /// Simulates a power failure and returns the store as the next boot sees it: all synced writes
@@ -74,7 +76,7 @@ impl MemMeta {
             }
         }
         let survived = State { rows: state.rows, ..State::default() };
-        Self { state: Arc::new(RwLock::new(survived)), power }
+        Self { state: Arc::new(RwLock::new(survived)), power, device: self.device.clone() }
     }
 
     /// Simulates a process kill and returns a store with all writes, whether synced or not.
@@ -83,7 +85,7 @@ impl MemMeta {
         let mut old = self.state.write();
         let state = State { write_error: None, ..old.clone() };
         old.dead = true;
-        Self { state: Arc::new(RwLock::new(state)), power }
+        Self { state: Arc::new(RwLock::new(state)), power, device: self.device.clone() }
     }
 
     /// Makes all later writes fail with `error`. `None` lets writes succeed again.
@@ -169,6 +171,7 @@ impl MetaStore for MemMeta {
     }
 
     fn write(&self, batches: &[Batch], durability: Durability) -> Result<(), StoreError> {
+        self.device.record_use();
         let mut state = self.state.write();
         check_alive(&state, &self.power)?;
         if let Some(error) = &state.write_error {
@@ -198,6 +201,7 @@ impl MetaStore for MemMeta {
     }
 
     fn sync(&self) -> Result<(), StoreError> {
+        self.device.record_use();
         let mut state = self.state.write();
         check_alive(&state, &self.power)?;
         if let Some(error) = &state.write_error {

@@ -6,7 +6,7 @@
 )]
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -24,10 +24,14 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::entropy::Seed;
+use crate::stalls::{self, Devices};
 use crate::{seeks, work_counters};
 
 /// The maximum number of times that a new task yields before its first poll.
 const YIELDS_MAX: u64 = 3;
+
+/// The tasks that each write to a fixed set of devices, and acknowledge from inside blocking work.
+const WRITERS: [&str; 2] = ["segment writer", "row committer"];
 
 std::thread_local! {
     static RUNNING: Cell<Option<NodeId>> = const { Cell::new(None) };
@@ -74,8 +78,13 @@ fn as_task<T>(name: &'static str, work: impl FnOnce() -> T) -> T {
 
 #[derive(Default)]
 struct TaskTable {
-    /// Receives the end of the seeks of the latest blocking work.
-    latest_io: Option<oneshot::Receiver<Option<Instant>>>,
+    /// Receives the end of the seeks of the latest blocking work, and its devices if one is stalled.
+    latest_io: Option<oneshot::Receiver<(Option<Instant>, Option<Box<Devices>>)>>,
+    /// The devices that each of the [`WRITERS`] has used.
+    writers: Vec<(tokio::task::Id, Devices)>,
+    /// The devices that an async task has just used. No task runs while one of them is hung.
+    blocked_on: Option<Devices>,
+    tasks_that_blocked: BTreeSet<&'static str>,
     /// Whether new tasks are rejected because the node crashed or the simulation ended.
     stopped: bool,
     started: u64,
@@ -83,6 +92,16 @@ struct TaskTable {
     /// The wakers of suspended tasks, or `None` if the node is not paused.
     paused: Option<Vec<Waker>>,
     panics: Vec<String>,
+}
+
+impl TaskTable {
+    fn devices_of(&mut self, writer: tokio::task::Id) -> &mut Devices {
+        let index = self.writers.iter().position(|it| it.0 == writer).unwrap_or_else(|| {
+            self.writers.push((writer, Devices::default()));
+            self.writers.len() - 1
+        });
+        &mut self.writers[index].1
+    }
 }
 
 /// The scheduler for one boot of one node. Clones share the same set of tasks.
@@ -124,14 +143,30 @@ impl SimTasks {
         waiting.into_iter().flatten().for_each(Waker::wake);
     }
 
-    /// Polls a task on behalf of the node, unless the node is paused.
+    /// Polls a task on behalf of the node, unless the node is paused or blocked.
     fn step(&self, task: &mut BoxFuture<'static, ()>, context: &mut Context<'_>) -> Poll<()> {
-        if let Some(waiting) = &mut self.table.lock().paused {
+        let mut table = self.table.lock();
+        if let Some(waiting) = &mut table.paused {
             waiting.push(context.waker().clone());
             return Poll::Pending;
         }
+        if let Some(devices) = &table.blocked_on {
+            std::task::ready!(devices.poll_responsive(context));
+            table.blocked_on = None;
+        }
+        drop(table);
         let _guard = RunningNodeGuard(RUNNING.replace(self.node));
-        task.poll_unpin(context)
+        let (poll, used) = stalls::observe(|| task.poll_unpin(context));
+        if !used.is_empty() && self.node.is_some() {
+            let mut table = self.table.lock();
+            table.tasks_that_blocked.insert(running_task());
+            table.blocked_on = used.is_stalled().then_some(used);
+        }
+        poll
+    }
+
+    pub(crate) fn tasks_that_blocked(&self) -> BTreeSet<&'static str> {
+        self.table.lock().tasks_that_blocked.clone()
     }
 
     /// Adds `by` to the duration of each later blocking operation, to simulate a failing disk.
@@ -219,11 +254,15 @@ impl Tasks for SimTasks {
     }
 
     fn simulated_io(&self) -> Option<BoxFuture<'static, ()>> {
-        let seeks_end = self.table.lock().latest_io.take()?;
+        let io = self.table.lock().latest_io.take()?;
         // Tokio's cooperative budget must not add yields on disks without a seek time.
         Some(Box::pin(tokio::task::unconstrained(async {
-            if let Ok(Some(end)) = seeks_end.await {
+            let (seeks_end, stalled) = io.await.unwrap_or_default();
+            if let Some(end) = seeks_end {
                 tokio::time::sleep_until(end).await;
+            }
+            if let Some(devices) = stalled {
+                Box::pin(devices.respond()).await;
             }
         })))
     }
@@ -232,11 +271,20 @@ impl Tasks for SimTasks {
         work_counters::count(|counters| counters.blocking_jobs += u64::from(self.node.is_some()));
         let (caller, (sender, receiver)) = (running_task(), oneshot::channel());
         self.table.lock().latest_io = Some(receiver);
+        let writer = tokio::task::try_id().filter(|_| WRITERS.contains(&caller));
+        let expected = writer.map(|writer| self.table.lock().devices_of(writer).clone());
+        let stalled = expected.filter(Devices::is_stalled).map(Box::new);
+        let (table, waits_first) = (Arc::clone(&self.table), stalled.is_some());
         let work = move || {
-            let _if_awaited = sender.send(as_task(caller, || seeks::timed(work)));
+            let (seeks_end, used) = stalls::observe(|| as_task(caller, || seeks::timed(work)));
+            if let Some(writer) = writer {
+                table.lock().devices_of(writer).extend(&used);
+            }
+            let stalled = (!waits_first && used.is_stalled()).then(|| Box::new(used));
+            let _if_awaited = sender.send((seeks_end, stalled));
         };
         let slow = Duration::from_millis(self.slow_millis.load(Ordering::Relaxed));
-        if self.blocking_max.is_zero() && slow.is_zero() {
+        if self.blocking_max.is_zero() && slow.is_zero() && !waits_first {
             if !self.stopped() {
                 work();
             }
@@ -250,6 +298,9 @@ impl Tasks for SimTasks {
             "blocking work",
             Box::pin(async move {
                 tokio::time::sleep(pause + slow).await;
+                if let Some(devices) = stalled {
+                    Box::pin(devices.respond()).await;
+                }
                 work();
             }),
         );

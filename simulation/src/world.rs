@@ -1,6 +1,6 @@
 //! The simulated world: a set of machines with their shared network, time and trace.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use quorate_base::types::NodeId;
 use crate::clock::{SimClock, WallClock, WorldTime};
 use crate::entropy::{Seed, SimEntropy};
 use crate::gossip::{GossipNetwork, Member, SimGossip};
-use crate::network::{NetworkOptions, SimNetwork, SimTransport};
+use crate::network::{LinkQuality, NetworkOptions, SimNetwork, SimTransport};
 use crate::tasks::SimTasks;
 use crate::trace::{Event, TextLog, Trace};
 
@@ -221,6 +221,22 @@ impl World {
     /// Adds `by` to the latency of each disk access of a running node.
     pub fn slow_disk(&self, node: NodeId, by: Duration) {
         self.with_tasks(node, |tasks| tasks.slow_down(by));
+    }
+
+    /// Limits the throughput of each link to and from `node`. `None` removes the limit.
+    pub fn limit_bandwidth(&self, node: NodeId, bytes_per_second: Option<u64>) {
+        let quality = LinkQuality { bytes_per_second, ..self.network.usual_quality() };
+        for peer in self.nodes() {
+            self.network.set_quality(node, peer, quality);
+            self.network.set_quality(peer, node, quality);
+        }
+    }
+
+    /// Returns the names of the async tasks that have used a disk outside of blocking work.
+    #[must_use]
+    pub fn tasks_that_blocked(&self) -> BTreeSet<&'static str> {
+        let machines = self.machines.lock();
+        machines.values().flat_map(|it| &it.tasks).flat_map(|it| it.tasks_that_blocked()).collect()
     }
 
     /// Calls `work` with the scheduler of the node's current boot.

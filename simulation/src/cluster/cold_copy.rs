@@ -27,7 +27,7 @@ impl Cluster {
 }
 
 impl Machine {
-    fn duplicate(&self) -> Self {
+    pub(super) fn duplicate(&self) -> Self {
         let power = Power::steady();
         Self {
             disk: self.disk.duplicate(power.clone()),

@@ -4,6 +4,7 @@
 mod cold_copy;
 mod disks;
 mod fault_injection;
+mod gray_failures;
 mod membership;
 
 use std::collections::BTreeMap;
@@ -38,6 +39,11 @@ use crate::world::{SimNode, World};
 use membership::MemberTracker;
 
 pub use cold_copy::ColdCopy;
+#[doc(hidden)]
+pub use {
+    crate::stalls::Speed,
+    gray_failures::{Snapshot, Volume},
+};
 
 #[doc(hidden)]
 pub use crate::aliases::cluster::*;
@@ -171,6 +177,8 @@ pub struct Cluster {
     member_tracker: MemberTracker,
     /// The settings for media with which each node starts.
     media: Mutex<BTreeMap<NodeId, MediaSettings>>,
+    /// The zones of the machines that are not in the default zone.
+    zones: Mutex<BTreeMap<NodeId, &'static str>>,
 }
 
 impl Cluster {
@@ -200,6 +208,7 @@ impl Cluster {
             started,
             member_tracker: MemberTracker::default(),
             media: Mutex::default(),
+            zones: Mutex::default(),
         });
         cluster.listen();
         Ok(cluster)
@@ -326,7 +335,7 @@ impl Cluster {
         let class = scheme.map(|scheme| (StorageClass::Standard, scheme));
         let settings = NodeSettings {
             name: format!("machine-{}", sim.address.ip()),
-            zone: Zone::new("simulated"),
+            zone: Zone::new(self.zone(sim.node)),
             capacity: self.capacity(sim.node),
             capacity_is_limit: false,
             disks: self.disk_directories(),
@@ -344,6 +353,15 @@ impl Cluster {
             collection: self.options.collection,
         };
         Node::start(settings, stored_state, sim.transport.clone(), sim.gossip.clone()).await
+    }
+
+    /// Assigns zones to the machines, in order. Call this before the nodes start.
+    pub fn set_zones(&self, zones: &[&'static str]) {
+        *self.zones.lock() = self.world.nodes().into_iter().zip(zones.iter().copied()).collect();
+    }
+
+    pub(crate) fn zone(&self, node: NodeId) -> &'static str {
+        self.zones.lock().get(&node).copied().unwrap_or("simulated")
     }
 
     fn capacity(&self, node: NodeId) -> ByteCount {

@@ -8,6 +8,8 @@
 //! After a failed sync, the affected writes remain readable, as they do when a kernel marks the
 //! pages as clean. Later syncs do not persist those writes, and a crash loses them.
 
+mod file;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -23,6 +25,9 @@ use rand::{Rng, SeedableRng};
 use crate::costs;
 use crate::power::{Power, Step};
 use crate::seeks::Head;
+use crate::stalls::{self, Device};
+
+use file::FileState;
 
 /// The size of a write that is atomic even during a power failure.
 const SECTOR_BYTES: usize = 512;
@@ -34,6 +39,7 @@ const UNLIMITED: u64 = 1 << 50;
 pub struct SimDisk {
     state: Arc<Mutex<State>>,
     power: Power,
+    pub(crate) device: Device,
 }
 
 type FileNumber = u64;
@@ -52,25 +58,6 @@ struct State {
     /// Whether file descriptors are available for opening files.
     can_open: bool,
     dead: bool,
-}
-
-#[derive(Clone, Default)]
-struct FileState {
-    /// The content that reads return.
-    bytes: Vec<u8>,
-    /// The content that is guaranteed to survive a crash.
-    durable: Vec<u8>,
-    /// Writes that the next sync makes durable, oldest first.
-    unsynced: Vec<Change>,
-    unreadable: Vec<Range<u64>>,
-    /// The offset from which the file is in the page cache. Only data written since boot is cached.
-    cached_from: u64,
-}
-
-#[derive(Clone)]
-enum Change {
-    Write { position: usize, bytes: Vec<u8> },
-    Truncate { length: usize },
 }
 
 #[derive(Clone)]
@@ -97,7 +84,7 @@ impl SimDisk {
             can_open: true,
             dead: false,
         };
-        Self { state: Arc::new(Mutex::new(state)), power }
+        Self { state: Arc::new(Mutex::new(state)), power, device: Device::default() }
     }
 
     /// Simulates a power failure and returns the disk as the next boot sees it. This disk, its
@@ -105,7 +92,7 @@ impl SimDisk {
     #[must_use]
     pub fn crash(&self, seed: u64, power: Power) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
-        let next = Self::new(power);
+        let next = Self { device: self.device.clone(), ..Self::new(power) };
         let mut old = self.state.lock();
         old.dead = true;
         let mut new = next.state.lock();
@@ -133,13 +120,17 @@ impl SimDisk {
         let state =
             State { sync_failures: 0, directory_sync_failures: 0, can_open: true, ..old.clone() };
         old.dead = true;
-        Self { state: Arc::new(Mutex::new(state)), power }
+        Self { state: Arc::new(Mutex::new(state)), power, device: self.device.clone() }
     }
 
     /// Returns an independent copy of this disk.
     #[must_use]
     pub fn duplicate(&self, power: Power) -> Self {
-        Self { state: Arc::new(Mutex::new(self.state.lock().clone())), power }
+        Self {
+            state: Arc::new(Mutex::new(self.state.lock().clone())),
+            power,
+            device: Device::default(),
+        }
     }
 
     /// Sets the duration of a seek, which delays the result of the blocking work that needs it.
@@ -260,6 +251,14 @@ impl SimDisk {
         }
     }
 
+    /// Removes a file durably. Open handles can still read it.
+    pub fn lose(&self, name: &str) {
+        let mut state = self.state.lock();
+        state.names.remove(name);
+        state.names_synced.remove(name);
+        state.names_unsynced.retain(|it| !matches!(it, NameChange::Set(set, _) if set == name));
+    }
+
     /// Returns the current content of a file.
     #[must_use]
     pub fn bytes(&self, name: &str) -> Vec<u8> {
@@ -283,6 +282,7 @@ impl SimDisk {
     }
 
     fn check_alive(&self, state: &State) -> Result<(), StoreError> {
+        self.device.record_use();
         if state.dead || self.power.is_off() { Err(power_off_error()) } else { Ok(()) }
     }
 
@@ -382,6 +382,7 @@ impl Disk for SimDisk {
     }
 
     fn space(&self) -> Result<DiskSpace, StoreError> {
+        self.device.record_use();
         let state = self.state.lock();
         let free = state.capacity.saturating_sub(state.used());
         Ok(DiskSpace { free, total: state.capacity })
@@ -446,7 +447,9 @@ impl DiskFile for SimFile {
 
     fn read_cached(&self, position: u64, length: usize) -> Option<Bytes> {
         let cached_from = self.with(&mut self.disk.state.lock(), |file| file.cached_from).ok()?;
-        let bytes = (position >= cached_from).then(|| self.read_new(position, length))?.ok()?;
+        // A read from the page cache does not wait for the device.
+        let read = || stalls::observe(|| self.read_new(position, length)).0;
+        let bytes = (position >= cached_from).then(read)?.ok()?;
         (bytes.len() == length).then(|| bytes.into())
     }
 
@@ -477,69 +480,6 @@ impl DiskFile for SimFile {
     }
 }
 
-impl FileState {
-    /// Creates a file whose entire content is durable.
-    fn with_durable_bytes(bytes: Vec<u8>, unreadable: &[Range<u64>]) -> Self {
-        let unreadable = unreadable.to_vec();
-        let cached_from = to_u64(bytes.len());
-        Self { durable: bytes.clone(), bytes, unsynced: Vec::new(), unreadable, cached_from }
-    }
-
-    fn write(&mut self, position: usize, bytes: Vec<u8>) {
-        write_padded(&mut self.bytes, position, &bytes);
-        self.unsynced.push(Change::Write { position, bytes });
-    }
-
-    fn truncate(&mut self, length: usize) {
-        self.bytes.resize(length, 0);
-        self.unsynced.push(Change::Truncate { length });
-    }
-
-    fn sync(&mut self) {
-        for change in self.unsynced.drain(..) {
-            change.apply(&mut self.durable, |_| true);
-        }
-    }
-
-    fn crashed(&self, rng: &mut StdRng) -> Self {
-        let mut bytes = self.durable.clone();
-        let style = rng.random_range(0..4);
-        let surviving = rng.random_range(0..=self.unsynced.len());
-        for (index, change) in self.unsynced.iter().enumerate() {
-            match style {
-                0 => {}
-                1 => change.apply(&mut bytes, |_| true),
-                2 if index > surviving => {}
-                2 if index == surviving => {
-                    let sectors = rng.random_range(0..64);
-                    change.apply(&mut bytes, |sector| sector < sectors);
-                }
-                2 => change.apply(&mut bytes, |_| true),
-                _ => change.apply(&mut bytes, |_| rng.random_bool(0.5)),
-            }
-        }
-        Self::with_durable_bytes(bytes, &self.unreadable)
-    }
-}
-
-impl Change {
-    /// Applies the change to `file`. `survives` decides for each sector whether it reaches the
-    /// disk.
-    fn apply(&self, file: &mut Vec<u8>, mut survives: impl FnMut(usize) -> bool) {
-        match self {
-            Self::Write { position, bytes } => {
-                for (sector, part) in bytes.chunks(SECTOR_BYTES).enumerate() {
-                    if survives(sector) {
-                        write_padded(file, position + sector * SECTOR_BYTES, part);
-                    }
-                }
-            }
-            Self::Truncate { length } if survives(0) => file.resize(*length, 0),
-            Self::Truncate { .. } => {}
-        }
-    }
-}
-
 impl NameChange {
     fn apply(&self, names: &mut BTreeMap<String, FileNumber>) {
         match self {
@@ -556,18 +496,6 @@ impl NameChange {
             }
         }
     }
-}
-
-/// Writes `bytes` at `position`, and pads the file with zeros if it is shorter than `position`.
-fn write_padded(file: &mut Vec<u8>, position: usize, bytes: &[u8]) {
-    if bytes.is_empty() {
-        return;
-    }
-    let end = position + bytes.len();
-    if file.len() < end {
-        file.resize(end, 0);
-    }
-    file[position..end].copy_from_slice(bytes);
 }
 
 /// Returns an error and decrements `failures` if any injected failures remain.
