@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use quorate_base::codec::{decode_format, decode_message, encode_message};
-use quorate_base::env::{blocking, deadline_in};
+use quorate_base::env::deadline_in;
 use quorate_base::ring::{Layout, Reassignment};
 use quorate_base::types::{ExtentId, NodeId};
 use quorate_cluster::membership::Liveness;
@@ -342,7 +342,7 @@ impl ExtentProber {
         let prober = self.clone();
         let look_up =
             move || extents.into_iter().map(|extent| prober.local_state(extent)).collect();
-        blocking(&self.context.coordinator.context().tasks, look_up).await
+        self.context.coordinator.replica().rows().scan_with(move |_| Ok(look_up())).await.ok()
     }
 
     fn local_state(&self, extent: ExtentId) -> LocalState {

@@ -27,7 +27,7 @@ use quorate_cluster::tables::{
     Outcome, PeerView, ReadDetail, ReplicationError, Resolution, RowKey, TableId, TableSnapshot,
     UndecidedRows, WritePurpose,
 };
-use quorate_store::{FamilyVersion, StoreError};
+use quorate_store::FamilyVersion;
 
 use super::changes::{RegistryReply, RegistryRequest, call_peer};
 use super::error::RegistryError;
@@ -204,8 +204,7 @@ impl Registry {
         let replica = Arc::clone(self.coordinator.replica());
         probe::sometimes("a fully replicated table is read in full");
         let work = move || replica.full_copy(table).map(|rows| view(FullTable(rows)));
-        let result = blocking(&self.coordinator.context().tasks, work).await;
-        result.unwrap_or_else(|| Err(StoreError::Stopping.into()))
+        self.coordinator.replica().rows().scan_with(move |_| Ok(work())).await?
     }
 
     /// Reads one row of the local replica of a table.
@@ -216,8 +215,7 @@ impl Registry {
     ) -> Result<FullTable, ReplicationError> {
         let rows = self.coordinator.replica().rows().clone();
         let work = move || TableSnapshot::read_one(&rows, table, sort.as_bytes()).map(FullTable);
-        let read = blocking(&self.coordinator.context().tasks, work).await;
-        read.unwrap_or_else(|| Err(StoreError::Stopping.into()))
+        self.coordinator.replica().rows().scan_with(move |_| Ok(work())).await?
     }
 
     /// Returns the current summary of a table.

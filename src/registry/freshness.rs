@@ -9,10 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
 use quorate_base::causality::HybridTime;
-use quorate_base::env::UnixMillis;
+use quorate_base::env::{IoMutex, UnixMillis};
 use quorate_base::types::NodeId;
 use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
 
@@ -32,7 +30,7 @@ struct State {
 pub(super) struct Freshness {
     meta: Arc<dyn MetaStore>,
     max_staleness: Duration,
-    state: Mutex<State>,
+    state: IoMutex<State>,
     /// Freshness time in Unix milliseconds, or zero if this node has never synced with a majority.
     /// Every request reads it, so it is outside of `state`, which stays locked during an fsync.
     fresh_as_of: AtomicU64,
@@ -51,7 +49,7 @@ impl Freshness {
         let stored = stored
             .and_then(|bytes| Some(u64::from_le_bytes(bytes[..].try_into().ok()?)))
             .unwrap_or_default();
-        let state = Mutex::new(State { stored, ..State::default() });
+        let state = IoMutex::new(State { stored, ..State::default() });
         Ok(Arc::new(Self { meta, max_staleness, state, fresh_as_of: stored.into() }))
     }
 

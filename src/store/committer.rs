@@ -21,9 +21,9 @@ use super::meta::{Batch, Cached, Durability, Family, KeyRange, MetaStore, Operat
 use super::metrics::{COMMIT_GROUPS, COMMIT_LATENCY, COMMIT_QUEUE, COMMITS};
 use super::scan_cache::{ScanCache, ScanNumber, ScanSummaries, ScanSummary};
 use quorate_base::codec::Crc32c;
-use quorate_base::env::log;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::timeline::{self, Resource};
+use quorate_base::env::{LOCK_WAIT_MAX, leave_runtime, log};
 
 /// Number of striped key locks. Updates of two keys on the same stripe wait for each other.
 const LOCK_STRIPES: usize = 256;
@@ -219,16 +219,25 @@ impl Committer {
         ScanCacheHandle { state: &self.state, number }
     }
 
-    /// Blocks other updates of `key` and of the other keys on its stripe.
-    pub(super) fn lock_key(&self, key: &[u8]) -> MutexGuard<'_, ()> {
-        let stripe = usize::try_from(Crc32c::of(key).0).unwrap_or_default() % LOCK_STRIPES;
-        self.stripes[stripe].lock()
+    fn stripe_of(&self, key: &[u8]) -> &Mutex<()> {
+        &self.stripes[usize::try_from(Crc32c::of(key).0).unwrap_or_default() % LOCK_STRIPES]
+    }
+
+    /// Blocks other updates of `key` and of the other keys on its stripe. Returns `None` if the lock
+    /// stays taken, because its holder may be waiting for the disk.
+    pub(super) fn try_lock_key(&self, key: &[u8]) -> Option<MutexGuard<'_, ()>> {
+        self.stripe_of(key).try_lock_for(LOCK_WAIT_MAX)
+    }
+
+    /// Waits until the lock of `key` has been released. Blocks the calling thread.
+    pub(super) fn wait_for_key_lock(&self, key: &[u8]) {
+        drop(self.stripe_of(key).lock());
     }
 
     /// Waits until every update that currently holds a key lock has queued its batch.
     pub(super) fn wait_for_key_locks(&self) {
         for stripe in &self.stripes {
-            drop(stripe.lock());
+            drop(stripe.try_lock().unwrap_or_else(|| leave_runtime(|| stripe.lock())));
         }
     }
 

@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -47,8 +48,7 @@ pub trait Disk: Send + Sync + 'static {
     /// lost.
     fn sync_folder(&self) -> Result<(), StoreError>;
 
-    /// Returns the free space and the size of the file system. The kernel needs no device I/O for
-    /// this, so async code may call this method directly.
+    /// Returns the free space and the size of the file system.
     ///
     /// # Errors
     /// Returns an error if the system call fails.
@@ -58,6 +58,12 @@ pub trait Disk: Send + Sync + 'static {
     #[doc(hidden)]
     fn file_system(&self) -> Option<u64> {
         None
+    }
+
+    /// Returns the age of the oldest unfinished read, write or sync. This method does not block.
+    #[doc(hidden)]
+    fn longest_wait(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// Returns the path of this directory, for use in messages.

@@ -23,6 +23,7 @@ mod scratch;
 
 mod descriptors;
 mod direct_io;
+mod inline_reads;
 mod os_disk;
 mod page_cache;
 mod rocks;

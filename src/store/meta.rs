@@ -342,6 +342,23 @@ pub trait MetaStore: Send + Sync + 'static {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), StoreError>;
 
+    /// Passes the first key of `range` to `visit`. Async code should prefer this method to a scan.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`MetaStore::scan`].
+    #[doc(hidden)]
+    fn first_key(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        visit: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), StoreError> {
+        self.scan(family, range, &mut |key, _| {
+            visit(key);
+            Visit::Stop
+        })
+    }
+
     /// Calls `visit` for each row of `range` in descending key order. [`Visit::Seek`] continues with
     /// the last row before its key. The default implementation holds the whole range in memory.
     ///

@@ -19,6 +19,7 @@ use super::disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 use super::error::StoreError;
 use super::page_cache::{self, DiskActivity};
 use super::scratch::Scratch;
+use quorate_base::env::note_disk_call;
 
 /// Maximum number of buffers that Linux accepts in one call (`IOV_MAX`).
 const BUFFERS_PER_CALL: usize = 1024;
@@ -91,6 +92,7 @@ impl Disk for OsDisk {
     }
 
     fn open(&self, name: &str, create: Create) -> Result<Arc<dyn DiskFile>, StoreError> {
+        note_disk_call("open");
         let path = self.file_path(name)?;
         let file = OpenOptions::new()
             .read(true)
@@ -104,22 +106,30 @@ impl Disk for OsDisk {
     }
 
     fn list(&self) -> Result<Vec<String>, StoreError> {
+        note_disk_call("list");
         self.file_names().map_err(|error| StoreError::io("list", &self.path, &error))
     }
 
     fn remove(&self, name: &str) -> Result<(), StoreError> {
+        note_disk_call("remove");
         let path = self.file_path(name)?;
         std::fs::remove_file(&path).map_err(|error| StoreError::io("remove", &path, &error))
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<(), StoreError> {
+        note_disk_call("rename");
         let path = self.file_path(from)?;
         std::fs::rename(&path, self.file_path(to)?)
             .map_err(|error| StoreError::io("rename", &path, &error))
     }
 
     fn sync_folder(&self) -> Result<(), StoreError> {
+        note_disk_call("sync_folder");
         self.directory.sync_all().map_err(|error| stopped(&self.path, &error))
+    }
+
+    fn longest_wait(&self) -> Duration {
+        self.activity.longest_wait()
     }
 
     fn file_system(&self) -> Option<u64> {
@@ -127,6 +137,7 @@ impl Disk for OsDisk {
     }
 
     fn space(&self) -> Result<DiskSpace, StoreError> {
+        note_disk_call("space");
         let stats = rustix::fs::fstatvfs(&self.directory)
             .map_err(|error| StoreError::io("measure", &self.path, &error.into()))?;
         let blocks = usable_blocks(stats.f_blocks, stats.f_bfree, stats.f_bavail);
@@ -148,6 +159,7 @@ pub struct OsMounts;
 
 impl Mounts for OsMounts {
     fn open(&self, name: &str) -> Result<Arc<dyn Disk>, StoreError> {
+        note_disk_call("open");
         Ok(Arc::new(OsDisk::open_existing(Path::new(name))?))
     }
 }
@@ -263,18 +275,21 @@ impl DiskFile for OsFile {
     }
 
     fn uncache(&self, bytes: Range<u64>) {
+        note_disk_call("uncache");
         let Some(length) = NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) else { return };
         // If the file system ignores the advice, the pages stay cached.
         let _advised = rustix::fs::fadvise(&self.file, bytes.start, Some(length), Advice::DontNeed);
     }
 
     fn length(&self) -> Result<u64, StoreError> {
+        note_disk_call("length");
         let metadata =
             self.file.metadata().map_err(|error| StoreError::io("measure", &self.path, &error))?;
         Ok(metadata.len())
     }
 
     fn truncate(&self, length: u64) -> Result<(), StoreError> {
+        note_disk_call("truncate");
         self.file.set_len(length).map_err(|error| StoreError::io("truncate", &self.path, &error))
     }
 }

@@ -23,7 +23,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustix::fs::{Advice, OFlags, fadvise, fcntl_getfl, fcntl_setfl};
 
-use quorate_base::env::{Clock, Monotonic, OsClock, log};
+use quorate_base::env::{Clock, Monotonic, OsClock, log, note_disk_call};
 
 /// A disk counts as stalled while one of its operations has been running for this long.
 const STALLED_AFTER: Duration = Duration::from_millis(500);
@@ -170,6 +170,7 @@ pub(super) struct Operation<'a> {
 impl DiskActivity {
     /// Registers an operation that may wait for the disk.
     pub(super) fn begin(&self) -> Operation<'_> {
+        note_disk_call("read, write or sync");
         let mut operations = self.operations.lock();
         let number = operations.next;
         operations.next += 1;
@@ -180,6 +181,12 @@ impl DiskActivity {
     /// Returns whether any operation has been in progress for [`STALLED_AFTER`].
     pub(super) fn is_stalled(&self) -> bool {
         self.is_stalled_at(self.clock.monotonic())
+    }
+
+    /// Returns the age of the oldest operation in progress.
+    pub(super) fn longest_wait(&self) -> Duration {
+        let oldest = self.operations.lock().started.values().next().copied();
+        oldest.map_or(Duration::ZERO, |oldest| self.clock.monotonic().since(oldest))
     }
 
     fn is_stalled_at(&self, now: Monotonic) -> bool {

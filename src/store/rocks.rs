@@ -11,6 +11,7 @@
 //!   block, every write is rejected and the node must be rebuilt.
 //! - *A body in a blob file is corrupt.* That body is not served. Garbage collection of the blob
 //!   file fails like a compaction if the row has not been repaired by then.
+//! - *The disk hangs.* A read that misses the cache blocks only its own task.
 //! - *The disk is full.* RocksDB resumes automatically when space is available.
 
 use std::path::{Path, PathBuf};
@@ -24,6 +25,7 @@ use rocksdb::{
 };
 
 use super::error::StoreError;
+use super::inline_reads::InlineReads;
 use super::meta::{
     Batch, Cached, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore, Visit,
     encode_sum,
@@ -34,7 +36,7 @@ use super::rocks_options::{InlineStorage, MetaOptions, database_options, family_
 use super::rocks_stats::{BLOB_BYTES, EngineStats, sum_property};
 use super::row_changes::{RowChange, net_changes};
 use super::wal_markers::WalMarkers;
-use quorate_base::env::log;
+use quorate_base::env::{is_async_thread, leave_runtime, log, note_disk_call};
 
 /// Bytes reserved in a write batch for the framing of each row, and for the header and the marker.
 const FRAMING_BYTES: usize = 34;
@@ -55,6 +57,7 @@ pub struct RocksMeta {
     markers: WalMarkers,
     /// The options of a read that must not access the disk.
     memory_only: ReadOptions,
+    inline_reads: InlineReads,
     /// The highest sequence number known to be on stable storage. It starts at 0, because rows from
     /// earlier runs are already in SST files and do not depend on the WAL.
     synced: AtomicU64,
@@ -106,6 +109,7 @@ impl RocksMeta {
             working_room: options.write_buffers.0.saturating_mul(2),
             markers,
             memory_only,
+            inline_reads: InlineReads::default(),
             synced: AtomicU64::new(0),
             stopped: Mutex::new(None),
         })
@@ -161,6 +165,14 @@ impl RocksMeta {
         }
     }
 
+    /// Runs `read`, which may wait for the disk, without blocking an async thread.
+    fn read_disk<T>(&self, read: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
+        self.inline_reads.run(read).unwrap_or_else(|| {
+            let reason = "the disk does not respond; check the kernel log".to_owned();
+            Err(StoreError::Io { action: "read rows in", path: self.path.clone(), reason })
+        })
+    }
+
     fn visit_rows(
         &self,
         mut rows: DBRawIterator<'_>,
@@ -190,10 +202,34 @@ impl RocksMeta {
 
 impl MetaStore for RocksMeta {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        self.database
-            .get_cf(self.family(family)?, key)
-            .map(|value| value.map(Bytes::from))
-            .map_err(|error| self.read_error(&error))
+        let family = self.family(family)?;
+        if is_async_thread()
+            && let Ok(value) = self.database.get_cf_opt(family, key, &self.memory_only)
+        {
+            return Ok(value.map(Bytes::from));
+        }
+        let read = || self.database.get_cf(family, key).map_err(|error| self.read_error(&error));
+        Ok(self.read_disk(read)?.map(Bytes::from))
+    }
+
+    fn first_key(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        visit: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), StoreError> {
+        let family = self.family(family)?;
+        let mut seek = |tier| {
+            let mut options = bounded_read_options(range);
+            options.set_read_tier(tier);
+            let mut rows = self.database.raw_iterator_cf_opt(family, options);
+            rows.seek(&range.start);
+            rows.status().map(|()| rows.key().into_iter().for_each(&mut *visit))
+        };
+        if is_async_thread() && seek(ReadTier::BlockCache).is_ok() {
+            return Ok(());
+        }
+        self.read_disk(|| seek(ReadTier::All).map_err(|error| self.read_error(&error)))
     }
 
     fn get_cached(&self, family: Family, key: &[u8]) -> Result<Cached, StoreError> {
@@ -220,8 +256,10 @@ impl MetaStore for RocksMeta {
         // The garbage collection queue is scanned repeatedly and would evict blocks that clients
         // read.
         options.fill_cache(family != Family::Unrefs);
-        let rows = self.database.raw_iterator_cf_opt(self.family(family)?, options);
-        self.visit_rows(rows, range, visit)
+        self.read_disk(|| {
+            let rows = self.database.raw_iterator_cf_opt(self.family(family)?, options);
+            self.visit_rows(rows, range, visit)
+        })
     }
 
     fn scan_backward(
@@ -230,6 +268,7 @@ impl MetaStore for RocksMeta {
         range: &KeyRange,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), StoreError> {
+        note_disk_call("scan rows");
         let mut options = bounded_read_options(range);
         options.set_iterate_lower_bound(range.start.clone());
         let mut rows = self.database.raw_iterator_cf_opt(self.family(family)?, options);
@@ -254,6 +293,7 @@ impl MetaStore for RocksMeta {
         ranges: &[(Family, KeyRange)],
         visit: &mut FamilyVisitor<'_>,
     ) -> Result<(), StoreError> {
+        note_disk_call("scan rows");
         let view = self.database.snapshot();
         for (family, range) in ranges {
             let rows = view.raw_iterator_cf_opt(self.family(*family)?, bounded_read_options(range));
@@ -263,6 +303,7 @@ impl MetaStore for RocksMeta {
     }
 
     fn write(&self, batches: &[Batch], durability: Durability) -> Result<(), StoreError> {
+        note_disk_call("write rows");
         self.check_running()?;
         let changes = net_changes(batches);
         let bytes: usize = batches.iter().map(Batch::weight).sum();
@@ -295,6 +336,7 @@ impl MetaStore for RocksMeta {
     }
 
     fn sync(&self) -> Result<(), StoreError> {
+        note_disk_call("sync rows");
         self.check_running()?;
         let through = self.database.latest_sequence_number();
         self.database.flush_wal(true).map_err(|error| self.write_error(error.into_string()))?;
@@ -306,8 +348,9 @@ impl MetaStore for RocksMeta {
         // An open range ends above every stored key, because no key starts with this many 0xff bytes.
         let end = range.end.as_deref().unwrap_or(&[0xff; 32]);
         let ranges = [rocksdb::Range::new(&range.start, end)];
-        let sizes =
-            self.family(family).map(|it| self.database.get_approximate_sizes_cf(it, &ranges));
+        let sizes = leave_runtime(|| {
+            self.family(family).map(|it| self.database.get_approximate_sizes_cf(it, &ranges))
+        });
         sizes.into_iter().flatten().sum()
     }
 
@@ -323,14 +366,15 @@ impl MetaStore for RocksMeta {
 
     fn figures(&self) -> MetaStats {
         let sum = |property| sum_property(&self.database, property);
-        MetaStats {
+        // RocksDB writes to its info log while it holds the mutex that these properties need.
+        leave_runtime(|| MetaStats {
             memtable_bytes: u64::try_from(self.buffers.get_usage()).unwrap_or(u64::MAX),
             cache_bytes: u64::try_from(self.cache.get_usage()).unwrap_or(u64::MAX),
             disk_bytes: sum(properties::TOTAL_SST_FILES_SIZE.as_str()) + sum(BLOB_BYTES),
             rows_estimated: Family::ALL
                 .map(|family| (family.name(), self.rows_estimated(family)))
                 .to_vec(),
-        }
+        })
     }
 
     fn update_metrics(&self) {

@@ -88,6 +88,8 @@ pub(super) fn database_options(buffers: &WriteBufferManager, mode: DBRecoveryMod
     options.set_max_background_jobs(background_jobs());
     // This limits open SST files and blob files. The indexes of SST files are in the block cache.
     options.set_max_open_files(i32::try_from(table_files_max()).unwrap_or(i32::MAX));
+    // Otherwise, a read from the cache can delete obsolete files on an async thread.
+    options.set_avoid_unnecessary_blocking_io(true);
     options.set_keep_log_file_num(INFO_LOG_FILES_MAX);
     options.set_max_log_file_size(INFO_LOG_BYTES_MAX);
     options.set_max_manifest_file_size(16 << 20);

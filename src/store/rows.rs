@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::committer::{CommitLimits, CommitWait, Committer, ObservedRow};
 use super::driver;
@@ -23,8 +23,13 @@ pub struct Rows {
 struct Inner {
     committer: Arc<Committer>,
     tasks: Arc<dyn Tasks>,
+    /// The permits for reads on blocking threads.
+    reads: Arc<Semaphore>,
     _task: TaskHandle,
 }
+
+/// Maximum number of concurrent reads on blocking threads. Each holds its thread while the disk hangs.
+const CONCURRENT_READS_MAX: usize = 256;
 
 /// The key of a dummy row that is written only to take a position in the commit queue.
 const BARRIER_KEY: &[u8] = b"barrier";
@@ -49,7 +54,8 @@ impl Rows {
     pub fn start(meta: Arc<dyn MetaStore>, tasks: Arc<dyn Tasks>, limits: CommitLimits) -> Self {
         let committer = Arc::new(Committer::new(meta, limits));
         let task = driver::start("row committer", &committer, Arc::clone(&tasks));
-        Self { inner: Arc::new(Inner { committer, tasks, _task: task }) }
+        let reads = Arc::new(Semaphore::new(CONCURRENT_READS_MAX));
+        Self { inner: Arc::new(Inner { committer, tasks, reads, _task: task }) }
     }
 
     /// Returns the durable value of a row. This may block on disk I/O, so do not use it on the
@@ -115,8 +121,15 @@ impl Rows {
     ) -> Result<T, StoreError> {
         let meta = Arc::clone(self.meta());
         let _wait = timeline::wait(Resource::MetadataRead);
-        let done = blocking(&self.inner.tasks, move || work(&*meta)).await;
-        done.unwrap_or(Err(StoreError::Stopping))
+        let permit = match Arc::clone(&self.inner.reads).try_acquire_owned() {
+            Ok(permit) => Ok(permit),
+            Err(_taken) => Box::pin(Arc::clone(&self.inner.reads).acquire_owned()).await,
+        };
+        let work = move || {
+            let _permit = permit;
+            work(&*meta)
+        };
+        blocking(&self.inner.tasks, work).await.unwrap_or(Err(StoreError::Stopping))
     }
 
     /// Returns a handle to the scan cache for a scan of `range`. The scan must start after this
@@ -163,8 +176,7 @@ impl Rows {
         let mut is_fetched = false;
         let (outcome, wait): (Result<T, E>, CommitWait) = loop {
             let permit = committer.queue_capacity().await?;
-            {
-                let _key = committer.lock_key(&key);
+            if let Some(_key) = committer.try_lock_key(&key) {
                 let read = |family: Family, key: &[u8]| match is_fetched {
                     true => committer.newest(family, key).map(Some),
                     false => committer.newest_cached(family, key),
@@ -182,7 +194,9 @@ impl Rows {
             // Load the rows into the cache without holding the key lock or a queue permit.
             drop(permit);
             let (key, second) = (key.clone(), second.map(|(family, key)| (family, key.clone())));
+            let committer = Arc::clone(committer);
             let loaded = self.scan_with(move |meta| {
+                committer.wait_for_key_lock(&key);
                 meta.get(family, &key)?;
                 second.map_or(Ok(None), |(family, key)| meta.get(family, &key))
             });

@@ -17,6 +17,7 @@ use rustix::process::{getpriority_process, setpriority_process};
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle, Runtime};
 
+use super::async_threads::{BLOCKING_THREADS_MAX, mark_async_thread};
 use super::real::TokioTasks;
 use super::tasks::{TaskHandle, Tasks};
 
@@ -35,6 +36,15 @@ thread_local! {
 
 pub(super) fn is_bulk_thread() -> bool {
     BULK_RUNTIME.try_with(|runtime| runtime.get().is_some()).unwrap_or(false)
+}
+
+/// Runs `work` with the calling thread's own runtime as the current one. A bulk task otherwise sees
+/// the main runtime, and would take threads from its pool.
+pub(super) fn in_own_runtime<T>(work: impl FnOnce() -> T) -> T {
+    BULK_RUNTIME.with(|runtime| {
+        let _entered = runtime.get().map(Handle::enter);
+        work()
+    })
 }
 
 /// The runtime whose threads wait for the events of a socket.
@@ -64,10 +74,7 @@ impl SocketPoller {
             return Ok(socket);
         }
         *self = Self::current();
-        BULK_RUNTIME.with(|runtime| {
-            let _entered = runtime.get().map(Handle::enter);
-            TcpStream::from_std(socket.into_std()?)
-        })
+        in_own_runtime(|| TcpStream::from_std(socket.into_std()?))
     }
 }
 
@@ -84,6 +91,7 @@ impl BulkThreads {
         // On Linux, the nice value is per thread and is inherited from the creating thread.
         let nice = getpriority_process(None).unwrap_or_default() + NICE_INCREMENT;
         let begin = move || {
+            mark_async_thread();
             BULK_RUNTIME.with(|runtime| drop(runtime.set(Handle::current())));
             // If the priority cannot be lowered, bulk tasks still benefit from a separate queue.
             let _lowered = setpriority_process(None, nice);
@@ -91,10 +99,17 @@ impl BulkThreads {
         Builder::new_multi_thread()
             .thread_name("bulk")
             .enable_io()
+            .max_blocking_threads(BLOCKING_THREADS_MAX)
             .event_interval(EVENT_INTERVAL)
             .on_thread_start(begin)
             .build()
             .map(Self)
+    }
+
+    /// Cancels the tasks, and waits at most `timeout` for threads that a disk blocks.
+    #[doc(hidden)]
+    pub fn stop(self, timeout: std::time::Duration) {
+        self.0.shutdown_timeout(timeout);
     }
 
     /// Returns a spawner that runs bulk tasks on this runtime and all other tasks on `main`.

@@ -4,6 +4,12 @@
 //! use the module path, which starts with the name of an internal crate. These macros take the same
 //! arguments, and translate the path at compile time.
 
+use std::sync::LazyLock;
+
+use prometheus::IntCounter;
+
+use super::metrics;
+
 #[doc(hidden)]
 pub use tracing;
 pub use tracing::Instrument;
@@ -12,6 +18,18 @@ pub use crate::{
     log_debug as debug, log_debug_span as debug_span, log_error as error, log_info as info,
     log_trace as trace, log_warn as warn,
 };
+
+static DROPPED_LINES: LazyLock<IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_log_lines_dropped_total",
+        "Number of log lines that were dropped because stderr was blocked or failed.",
+    )
+});
+
+/// Counts log lines that could not be written.
+pub fn count_dropped_lines(lines: u64) {
+    DROPPED_LINES.inc_by(lines);
+}
 
 /// Module paths and their log targets. The first entry that contains a module applies.
 const TARGETS: &[(&str, &str)] = &[

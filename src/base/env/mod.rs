@@ -7,6 +7,7 @@
 //! 3. Deadlines and durations use [`Monotonic`]. [`UnixMillis`] is used for HLC timestamps and for
 //!    display.
 
+mod async_threads;
 mod bulk_runtime;
 mod clock;
 mod cpu;
@@ -22,6 +23,10 @@ mod tasks;
 pub mod timeline;
 mod workers;
 
+pub use async_threads::{
+    BLOCKING_THREADS_MAX, IoMutex, LOCK_WAIT_MAX, is_async_thread, leave_runtime,
+    mark_async_thread, note_disk_call,
+};
 pub use bulk_runtime::{BulkThreads, SocketPoller};
 pub use clock::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
 pub use cpu::{UnsupportedCpu, check_cpu};

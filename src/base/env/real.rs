@@ -104,6 +104,6 @@ impl Tasks for TokioTasks {
     }
 
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
-        drop(self.runtime.spawn_blocking(work));
+        drop(self.runtime.spawn_blocking(|| super::async_threads::allow_blocking(work)));
     }
 }

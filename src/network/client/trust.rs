@@ -11,6 +11,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
+use quorate_base::env::leave_runtime;
 use quorate_base::types::decode_text;
 
 use super::pinning::config_trusting;
@@ -55,7 +56,9 @@ impl Trust {
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()?;
         let builder = match self {
-            Self::System => builder.with_native_roots().map_err(TrustError::System)?,
+            Self::System => {
+                leave_runtime(|| builder.with_native_roots()).map_err(TrustError::System)?
+            }
             Self::Nobody => builder.with_root_certificates(RootCertStore::empty()),
             Self::File(file) => return config_from_file(file),
             Self::Anyone => {
@@ -69,8 +72,8 @@ impl Trust {
 
 fn config_from_file(file: &Path) -> Result<ClientConfig, TrustError> {
     let file_error = |problem: String| TrustError::File { file: file.to_owned(), problem };
-    let bytes =
-        std::fs::read(file).map_err(|error| file_error(format!("cannot be read: {error}")))?;
+    let bytes = leave_runtime(|| std::fs::read(file))
+        .map_err(|error| file_error(format!("cannot be read: {error}")))?;
     let pem = decode_text(bytes)
         .map_err(|error| file_error(format!("is not a valid PEM file: {error}")))?;
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();

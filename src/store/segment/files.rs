@@ -35,17 +35,25 @@ impl OpenFiles {
         Some(Arc::clone(file))
     }
 
-    fn put(&mut self, number: SegmentNumber, file: Arc<dyn DiskFile>, open_max: usize) {
+    /// Caches `file`, and returns the files that it displaces.
+    fn put(
+        &mut self,
+        number: SegmentNumber,
+        file: Arc<dyn DiskFile>,
+        open_max: usize,
+    ) -> Vec<(u64, Arc<dyn DiskFile>)> {
+        let mut displaced = Vec::new();
         if self.removed.contains(&number) {
-            return;
+            return displaced;
         }
         while self.files.len() >= open_max {
             let oldest = self.files.iter().min_by_key(|(_, (used, _))| *used);
             let Some(oldest) = oldest.map(|(number, _)| *number) else { break };
-            self.files.remove(&oldest);
+            displaced.extend(self.files.remove(&oldest));
         }
         self.uses += 1;
-        self.files.insert(number, (self.uses, file));
+        displaced.extend(self.files.insert(number, (self.uses, file)));
+        displaced
     }
 }
 
@@ -73,8 +81,14 @@ impl SegmentFiles {
             return Ok(file);
         }
         let file = self.disk.open(&number.file_name(), Create::MustExist)?;
-        self.open.lock().put(number, Arc::clone(&file), self.open_max);
+        self.cache(number, &file);
         Ok(file)
+    }
+
+    fn cache(&self, number: SegmentNumber, file: &Arc<dyn DiskFile>) {
+        let displaced = self.open.lock().put(number, Arc::clone(file), self.open_max);
+        // Closing a file can wait for the disk, and request threads take the cache's lock.
+        drop(displaced);
     }
 
     /// Returns the file of a segment if it is already open.
@@ -91,7 +105,7 @@ impl SegmentFiles {
     /// Creates the file for a new segment.
     pub(super) fn create(&self, number: SegmentNumber) -> Result<Arc<dyn DiskFile>, StoreError> {
         let file = self.disk.open(&number.file_name(), Create::IfMissing)?;
-        self.open.lock().put(number, Arc::clone(&file), self.open_max);
+        self.cache(number, &file);
         Ok(file)
     }
 

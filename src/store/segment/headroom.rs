@@ -27,7 +27,8 @@ use parking_lot::Mutex;
 use super::files::SegmentFiles;
 use crate::disk::DiskSpace;
 use crate::error::StoreError;
-use quorate_base::env::log;
+use quorate_base::env::mutation::has_bug;
+use quorate_base::env::{Tasks, log};
 
 /// The reserve is capped at the disk size divided by this value, so that a small disk remains
 /// usable.
@@ -76,13 +77,17 @@ pub(super) fn free_bytes(space: DiskSpace) -> u64 {
     }
 }
 
-/// An estimate of a disk's free space, which avoids a system call for every write.
+/// An estimate of a disk's free space. Async code uses only the estimate, because a measurement
+/// blocks while the file system hangs.
 pub(super) struct Headroom {
     files: Arc<SegmentFiles>,
     reserve: Reserve,
     estimate: Mutex<SpaceEstimate>,
     /// Whether a client's chunk was rejected since the last call of `take_rejection`.
     has_rejected: AtomicBool,
+    tasks: Arc<dyn Tasks>,
+    /// Whether a background measurement is in progress.
+    is_measuring: AtomicBool,
 }
 
 struct SpaceEstimate {
@@ -101,10 +106,21 @@ impl SpaceEstimate {
 
 impl Headroom {
     /// Creates the estimate from a first measurement of the disk. Blocks the calling thread.
-    pub(super) fn open(files: Arc<SegmentFiles>, reserve: Reserve) -> Result<Self, StoreError> {
+    pub(super) fn open(
+        files: Arc<SegmentFiles>,
+        reserve: Reserve,
+        tasks: Arc<dyn Tasks>,
+    ) -> Result<Self, StoreError> {
         let space = files.disk().space()?;
         let estimate = Mutex::new(SpaceEstimate { space, written: 0, is_rejecting: false });
-        Ok(Self { files, reserve, estimate, has_rejected: AtomicBool::new(false) })
+        Ok(Self {
+            files,
+            reserve,
+            estimate,
+            has_rejected: AtomicBool::new(false),
+            tasks,
+            is_measuring: AtomicBool::new(false),
+        })
     }
 
     /// Measures the free space again, because other writers also use the disk. Blocks for one
@@ -117,6 +133,28 @@ impl Headroom {
         let mut estimate = self.estimate.lock();
         (estimate.space, estimate.written) = (space, 0);
         Ok(())
+    }
+
+    /// Starts a measurement on a blocking thread, unless one is in progress.
+    pub(super) fn refresh(self: &Arc<Self>) {
+        if has_bug("space-measured-inline") {
+            drop(self.measure());
+        }
+        if self.is_measuring.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let headroom = Arc::clone(self);
+        self.tasks.run_blocking(Box::new(move || {
+            // If even this call fails, the disk's probe will stop the disk.
+            drop(headroom.measure());
+            headroom.is_measuring.store(false, Ordering::Release);
+        }));
+    }
+
+    /// Returns the size of the disk and its estimated free space, including the reserve.
+    pub(super) fn space(&self) -> DiskSpace {
+        let estimate = self.estimate.lock();
+        DiskSpace { free: estimate.space.free.saturating_sub(estimate.written), ..estimate.space }
     }
 
     /// Records that `bytes` were written to the disk.
@@ -132,9 +170,12 @@ impl Headroom {
     }
 
     /// Runs [`Headroom::check`] for a chunk that is about to be written, and records whether a
-    /// client was rejected.
+    /// client was rejected. Blocks the calling thread.
     pub(super) fn admit(&self, source: WriteSource) -> Result<(), StoreError> {
-        self.check(source).inspect_err(|error| {
+        if self.needs_measurement(source) {
+            self.measure()?;
+        }
+        self.check_estimate(source).inspect_err(|error| {
             if source == WriteSource::Client && matches!(error, StoreError::Full { .. }) {
                 self.has_rejected.store(true, Ordering::Relaxed);
             }
@@ -150,16 +191,21 @@ impl Headroom {
     ///
     /// # Errors
     /// Returns [`StoreError::Full`] if only reserved space is left.
-    pub(super) fn check(&self, source: WriteSource) -> Result<(), StoreError> {
-        let mut estimate = self.estimate.lock();
-        let reserved = self.reserve.reserved_bytes(source, estimate.space.total);
-        if estimate.free() <= reserved
-            || estimate.written > MEASURE_INTERVAL_BYTES.min(reserved / 4)
-        {
-            // This system call needs no disk I/O.
-            estimate.space = self.files.disk().space()?;
-            estimate.written = 0;
+    pub(super) fn check(self: &Arc<Self>, source: WriteSource) -> Result<(), StoreError> {
+        if self.needs_measurement(source) {
+            self.refresh();
         }
+        self.check_estimate(source)
+    }
+
+    fn needs_measurement(&self, source: WriteSource) -> bool {
+        let estimate = self.estimate.lock();
+        let reserved = self.reserve.reserved_bytes(source, estimate.space.total);
+        estimate.free() <= reserved || estimate.written > MEASURE_INTERVAL_BYTES.min(reserved / 4)
+    }
+
+    fn check_estimate(&self, source: WriteSource) -> Result<(), StoreError> {
+        let mut estimate = self.estimate.lock();
         let reserved = self.reserve.reserved_bytes(source, estimate.space.total);
         let is_rejecting = estimate.free() <= reserved;
         if source == WriteSource::Client

@@ -120,13 +120,16 @@ impl SegmentLog {
         let shared_index = group.shared_index.clone();
         let (recovering, rows) = (Arc::clone(&files), Arc::clone(&meta));
         let reserve = Reserve { segment: options.segment_size.0, metadata: meta.working_room() };
+        let runner = Arc::clone(&tasks);
         let recovered = blocking(&tasks, move || {
             let usage = match &shared_index {
                 Some(shared_index) => shared_index.attach(options.disk)?,
                 None => UsageTracker::load(options.disk, Arc::clone(&rows))?,
             };
             let recovered = recover(&recovering, &*rows, &usage, shared_index.as_deref())?;
-            Ok((recovered, usage, Arc::new(Headroom::open(recovering, reserve)?)))
+            // The writer is created on an async thread, so its file must already be open.
+            recovered.active.map(|it| recovering.get_or_open(it.segment)).transpose()?;
+            Ok((recovered, usage, Arc::new(Headroom::open(recovering, reserve, runner)?)))
         });
         let (recovered, usage, headroom) = recovered.await.unwrap_or(Err(StoreError::Stopping))?;
         let unregistered = Arc::clone(&group.unregistered);

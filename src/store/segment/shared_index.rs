@@ -20,7 +20,7 @@ use super::stored_totals;
 use super::unregistered::UnregisteredQueue;
 use super::usage::UsageTracker;
 use crate::error::StoreError;
-use crate::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
+use crate::meta::{Batch, Durability, Family, KeyRange, MetaStore};
 use quorate_base::types::DiskId;
 
 /// The state that a log shares with the other logs of its node.
@@ -86,9 +86,8 @@ impl SharedIndex {
     /// cannot hide the extent.
     pub(super) fn find_disk(&self, key: FragmentKey) -> Result<Option<DiskId>, StoreError> {
         let mut disk = None;
-        self.meta.scan(Family::Chunks, &KeyRange::prefix(extent_key(key)), &mut |row, _| {
+        self.meta.first_key(Family::Chunks, &KeyRange::prefix(extent_key(key)), &mut |row| {
             disk = disk_in_chunks_key(row);
-            Visit::Stop
         })?;
         Ok(disk)
     }

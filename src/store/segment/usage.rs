@@ -26,7 +26,7 @@ use super::totals::{SegmentUsage, Totals};
 use super::{FragmentKey, SegmentNumber, SegmentStats};
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, MetaStore};
-use quorate_base::env::log;
+use quorate_base::env::{IoMutex, log};
 use quorate_base::types::DiskId;
 
 /// Number of unpinned extents that are settled on each deletion.
@@ -48,7 +48,7 @@ pub(super) struct UsageTracker {
     meta: Arc<dyn MetaStore>,
     /// Held while totals are written, so that they are stored in order. It is taken before `state`.
     writing: Mutex<()>,
-    pub(super) state: Mutex<UsageState>,
+    pub(super) state: IoMutex<UsageState>,
 }
 
 pub(super) struct UsageState {
@@ -144,7 +144,7 @@ impl UsageTracker {
         let released = journal.keys().copied().collect();
         let unpinned = |(key, counted)| (key, PinnedExtent { counted, ..<_>::default() });
         let pinned = journal.into_iter().map(unpinned).collect();
-        let state = Mutex::new(UsageState { totals, stored, pinned, released, open_extents: 0 });
+        let state = IoMutex::new(UsageState { totals, stored, pinned, released, open_extents: 0 });
         let tracker = Self { disk, meta, writing: Mutex::default(), state };
         tracker.settle(usize::MAX);
         Ok(Arc::new(tracker))

@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use quorate_base::env::blocking;
 use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::env::timeline::{self, Resource};
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Cached, Family, RowUpdate, StoreError};
 
@@ -60,9 +58,7 @@ impl Replica {
             }
         }
         let (replica, row) = (Arc::clone(self), row.clone());
-        let _wait = timeline::wait(Resource::MetadataRead);
-        let read = blocking(&self.context.tasks, move || replica.read(&row, partition, want)).await;
-        read.unwrap_or_else(|| Err(StoreError::Stopping.into()))
+        self.rows.scan_with(move |_| Ok(replica.read(&row, partition, want))).await?
     }
 
     /// Reads a row like [`Replica::fetch`], and also validates records that embed client data (KV
@@ -178,17 +174,14 @@ impl Replica {
     ) -> Result<Vec<SliceRows>, ReplicationError> {
         let rows = self.rows.clone();
         let schema = Arc::clone(self.schema(scan.table)?);
-        let _wait = timeline::wait(Resource::MetadataRead);
-        blocking(&self.context.tasks, move || {
+        let scanned = self.rows.scan_with(move |_| {
             scan.slices
                 .iter()
                 .zip(&locations)
                 .map(|(slice, location)| scan_slice(&rows, &*schema, &scan, slice, location))
                 .collect::<Result<Vec<_>, StoreError>>()
-        })
-        .await
-        .unwrap_or(Err(StoreError::Stopping))
-        .map_err(ReplicationError::from)
+        });
+        Ok(scanned.await?)
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 
 use super::Disks;
+use crate::disk::DiskSpace;
 use crate::error::StoreError;
 use crate::segment::headroom::WriteSource;
 use quorate_base::types::Medium;
@@ -111,6 +112,22 @@ impl Disks {
     #[must_use]
     pub fn is_reclaim_urgent(&self) -> bool {
         self.inner.is_reclaim_urgent.load(Ordering::Relaxed)
+    }
+
+    /// Returns the size and the estimated free space of the metadata store's disk.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn metadata_space(&self) -> DiskSpace {
+        self.inner.metadata_headroom.space()
+    }
+
+    /// Starts to measure the free space of each disk, without waiting for the results.
+    #[doc(hidden)]
+    pub fn refresh_space(&self) {
+        self.inner.metadata_headroom.refresh();
+        if self.are_several() {
+            self.online_logs().iter().for_each(|log| log.inner.headroom.refresh());
+        }
     }
 
     /// Measures the free space again, because other writers also use the disks. Blocks for one

@@ -88,7 +88,15 @@ impl Disks {
     /// hangs.
     pub async fn probe(&self, disk: DiskId) {
         let Ok(log) = self.online_log(disk) else { return };
-        match self.blocking(move |_| probe(log.inner.files.disk(), disk)).await {
+        let work = move |disks: &Self| {
+            // A file system that cannot report its free space is still usable.
+            drop(log.measure_headroom());
+            match disk == disks.inner.dependencies.home_id {
+                true => probe_home(log.inner.files.disk()),
+                false => probe(log.inner.files.disk(), disk),
+            }
+        };
+        match self.blocking(work).await {
             Ok(())
             | Err(
                 StoreError::Full { .. } | StoreError::TooManyFiles { .. } | StoreError::Stopping,
@@ -304,4 +312,14 @@ fn probe(directory: &dyn Disk, disk: DiskId) -> Result<(), StoreError> {
     directory.open(LABEL_FILE, Create::MustExist)?.sync()?;
     drop(directory.open(PROBE_FILE, Create::IfMissing)?);
     directory.remove(PROBE_FILE)
+}
+
+/// Syncs a temporary file among the data directory's segments. Only a failed sync is an error,
+/// because this disk cannot be replaced. Blocks the calling thread.
+fn probe_home(directory: &dyn Disk) -> Result<(), StoreError> {
+    let synced = directory.open(PROBE_FILE, Create::IfMissing).and_then(|file| {
+        directory.remove(PROBE_FILE)?;
+        file.sync()
+    });
+    if matches!(synced, Err(StoreError::Stopped { .. })) { synced } else { Ok(()) }
 }

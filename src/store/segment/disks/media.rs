@@ -43,7 +43,7 @@ fn stays_below(space: DiskSpace, bytes: u64, percent: u64) -> bool {
 /// Returns whether `log` can take `bytes` without exceeding `percent` or using its reserve.
 fn fits(log: &SegmentLog, bytes: u64, percent: u64) -> bool {
     log.inner.headroom.available(WriteSource::Client) > bytes
-        && log.inner.files.disk().space().is_ok_and(|space| stays_below(space, bytes, percent))
+        && stays_below(log.inner.headroom.space(), bytes, percent)
 }
 
 impl Disks {
@@ -95,14 +95,12 @@ impl Disks {
     #[doc(hidden)]
     #[must_use]
     pub fn crowded_fast_disk(&self) -> Option<DiskId> {
-        let home = self.inner.dependencies.home.space().ok()?;
+        let home = self.metadata_space();
         if stays_below(home, 0, EVICT_PERCENT) {
             return None;
         }
         let is_crowded = |log: &&SegmentLog| {
-            let (Ok(space), stats) = (log.inner.files.disk().space(), log.figures()) else {
-                return false;
-            };
+            let (space, stats) = (log.inner.headroom.space(), log.figures());
             let compacted =
                 DiskSpace { free: space.free.saturating_add(stats.dead_bytes), ..space };
             // A different directory on the same file system reports the same size.

@@ -33,6 +33,7 @@ mod operations;
 mod read;
 mod roster;
 mod slot;
+mod stalls;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -125,6 +126,8 @@ struct Inner {
     routes: Mutex<BTreeMap<FragmentKey, Route>>,
     /// Per-disk limits on concurrent reads.
     reads: Mutex<BTreeMap<DiskId, Arc<Semaphore>>>,
+    /// The online disks that currently do not respond.
+    stalled: Mutex<BTreeSet<DiskId>>,
     /// The free space of the disk that holds the metadata store.
     metadata_headroom: Arc<Headroom>,
     limit: CapacityLimit,
@@ -174,10 +177,7 @@ impl Disks {
         for (directory, reason) in &unused {
             log::error!(directory, reason, "skipped a directory listed in node.disks");
         }
-        let segment = (dependencies.segment_size)(dependencies.home.space()?.total).0;
-        let reserve = Reserve { segment, metadata: dependencies.meta.working_room() };
-        let files = Arc::new(SegmentFiles::new(Arc::clone(&dependencies.home), logs));
-        let metadata_headroom = Arc::new(Headroom::open(files, reserve)?);
+        let metadata_headroom = Arc::clone(&dependencies).open_metadata_headroom().await?;
         let disks = Self::assemble(
             dependencies,
             log_group,
@@ -222,6 +222,7 @@ impl Disks {
             unused: Mutex::default(),
             routes: Mutex::default(),
             reads: Mutex::default(),
+            stalled: Mutex::default(),
             metadata_headroom,
             limit: CapacityLimit::default(),
             media: OnceLock::new(),
@@ -321,14 +322,14 @@ impl Disks {
         all
     }
 
-    /// Returns the combined size and free space of all disks that accept writes. Async code may
-    /// call this directly.
+    /// Returns the combined size and free space of all disks that accept writes. The result is
+    /// an estimate from the last measurements, so async code may call this directly.
     ///
     /// # Errors
-    /// Returns an error if the node has one disk and the system call fails.
+    /// This method does not fail.
     pub fn space(&self) -> Result<DiskSpace, StoreError> {
         if let DiskTopology::Single(log) = &self.inner.topology {
-            return log.inner.files.disk().space();
+            return Ok(log.inner.headroom.space());
         }
         Ok(combined_space(self.writable_logs()))
     }
@@ -404,7 +405,7 @@ fn one_per_file_system(
 
 fn combined_space(logs: Vec<SegmentLog>) -> DiskSpace {
     let mut all = DiskSpace { free: 0, total: 0 };
-    for one in one_per_file_system(logs).filter_map(|log| log.inner.files.disk().space().ok()) {
+    for one in one_per_file_system(logs).map(|log| log.inner.headroom.space()) {
         all.free = all.free.saturating_add(one.free);
         all.total = all.total.saturating_add(one.total);
     }
@@ -412,6 +413,17 @@ fn combined_space(logs: Vec<SegmentLog>) -> DiskSpace {
 }
 
 impl DisksDependencies {
+    async fn open_metadata_headroom(self: Arc<Self>) -> Result<Arc<Headroom>, StoreError> {
+        let tasks = Arc::clone(&self.tasks);
+        let open = move || {
+            let segment = (self.segment_size)(self.home.space()?.total).0;
+            let reserve = Reserve { segment, metadata: self.meta.working_room() };
+            let files = Arc::new(SegmentFiles::new(Arc::clone(&self.home), 1));
+            Headroom::open(files, reserve, Arc::clone(&self.tasks)).map(Arc::new)
+        };
+        blocking(&tasks, open).await.unwrap_or(Err(StoreError::Stopping))
+    }
+
     /// Loads the totals of all disks, because the recovery of one disk may take extents from another.
     /// An error recurs, and is reported, when the disk's log is opened.
     async fn attach_all(&self, disks: &[DiscoveredDisk], shared_index: &Arc<SharedIndex>) {
@@ -454,7 +466,9 @@ impl DisksDependencies {
         directory: Arc<dyn Disk>,
         log_group: &LogGroup,
     ) -> Result<SegmentLog, StoreError> {
-        let segment_size = (self.segment_size)(directory.space()?.total);
+        let measured = Arc::clone(&directory);
+        let space = blocking(&self.tasks, move || measured.space()).await;
+        let segment_size = (self.segment_size)(space.ok_or(StoreError::Stopping)??.total);
         let options = SegmentOptions { segment_size, ..SegmentOptions::new(id) };
         let (meta, tasks) = (Arc::clone(&self.meta), Arc::clone(&self.tasks));
         let (log, report) =

@@ -139,7 +139,7 @@ impl Slot {
             id: Some(self.id),
             condition,
             reason: fault.map(|(Fault::Missing(reason) | Fault::Failed(reason))| reason),
-            space: log.and_then(|log| log.inner.files.disk().space().ok()),
+            space: log.map(|log| log.inner.headroom.space()),
             figures: log.map(SegmentLog::figures),
             extents_left: self.extents_left.filter(|_| self.entry.role != Role::Retired),
         }
@@ -185,7 +185,7 @@ impl Disks {
         for home in all.iter_mut().filter(|facts| facts.id == Some(dependencies.home_id)) {
             // The metadata store is on this disk, so its space is reported even if its log has
             // stopped.
-            home.space = dependencies.home.space().ok();
+            home.space = Some(self.metadata_space());
         }
         all.extend(self.inner.unused.lock().iter().map(|(directory, reason)| DiskDetails {
             folder: directory.clone(),

@@ -148,8 +148,12 @@ impl Disks {
         self.note_deleted(FragmentKey { extent, fragment }, batch);
         // Delete the extent from every disk, because it may move before the batch is written.
         let slots = self.inner.slots.read();
-        for slot in slots.iter().filter(|slot| slot.entry.role != Role::Retired) {
-            shared_index.evict(FragmentKey { extent, fragment }, slot.id, batch);
+        let in_use = slots.iter().filter(|slot| slot.entry.role != Role::Retired);
+        let disks: Vec<DiskId> = in_use.map(|slot| slot.id).collect();
+        // An eviction reads rows, so it must not hold the lock.
+        drop(slots);
+        for disk in disks {
+            shared_index.evict(FragmentKey { extent, fragment }, disk, batch);
         }
     }
 
@@ -182,6 +186,7 @@ impl Disks {
         }
         let mut logs = self.writable_logs();
         logs.retain(|log| Some(log.disk()) != excluded);
+        self.avoid_stalled(&mut logs);
         let logs = self.preferred_logs(logs, Medium::of(extent), bytes);
         let free_bytes: Vec<u64> =
             logs.iter().map(|log| log.inner.headroom.available(self.source)).collect();
