@@ -166,6 +166,7 @@ impl SimNetwork {
             let back = self.sample(to, from.node, PACKET_BYTES);
             let round_trip = out.delay + back.delay;
             self.time.sleep(round_trip).await;
+            self.with_link(from.node, to, |it| it.handshakes += u64::from(!out.lost && !it.cut));
             let delivered = !out.lost && !back.lost;
             let delivered = delivered && !self.is_cut(from.node, to) && !self.is_cut(to, from.node);
             if self.boot_of(from.node) != Some(from.boot) {

@@ -59,14 +59,28 @@ pub(super) struct Link {
     /// The number of times that the link was partitioned, which distinguishes consecutive
     /// partitions.
     pub(super) cuts: u64,
-    samples: u64,
+    /// The number of transmissions.
+    pub(super) samples: u64,
+    /// The number of transmissions that were lost at random.
+    pub(super) losses: u64,
+    /// The number of handshake packets that arrived.
+    pub(super) handshakes: u64,
     /// The time at which a throughput-limited link finishes sending its queued bytes.
     free_at: Duration,
 }
 
 impl Link {
     pub(super) fn new(seed: Seed, quality: LinkQuality) -> Self {
-        Self { seed, quality, cut: false, cuts: 0, samples: 0, free_at: Duration::ZERO }
+        Self {
+            seed,
+            quality,
+            cut: false,
+            cuts: 0,
+            samples: 0,
+            losses: 0,
+            handshakes: 0,
+            free_at: Duration::ZERO,
+        }
     }
 
     pub(super) fn sample(&mut self, now: Duration, bytes: usize) -> Transmission {
@@ -77,10 +91,15 @@ impl Link {
             micros(self.quality.latency_max).max(1_000),
         );
         let queued = self.queue(now, bytes);
-        Transmission {
-            delay: queued + Duration::from_micros(latency),
-            lost: sample.of("loss").happens(self.quality.loss_permille),
-        }
+        let lost = sample.of("loss").happens(self.quality.loss_permille);
+        self.losses += u64::from(lost);
+        Transmission { delay: queued + Duration::from_micros(latency), lost }
+    }
+
+    /// Returns the least delay of a transmission that starts at `now`.
+    pub(super) fn least_delay(&self, now: Duration) -> Duration {
+        let queued = self.quality.bytes_per_second.map(|_| self.free_at.saturating_sub(now));
+        self.quality.latency_min + queued.unwrap_or_default()
     }
 
     fn queue(&mut self, now: Duration, bytes: usize) -> Duration {

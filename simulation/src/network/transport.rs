@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 use quorate_base::env::{Clock, Monotonic, Tasks, timeout_at};
 use quorate_base::types::NodeId;
 use quorate_network::net::{
-    BulkStream, FrameMetadata, Handler, HandlerError, Message, PeerError, RequestContext,
-    ServiceId, SilenceDetector, Transport,
+    BulkStream, FrameMetadata, Handler, HandlerError, LinkStats, Message, PeerError,
+    RequestContext, ServiceId, SilenceDetector, Transport,
 };
 use tokio::sync::oneshot;
 
@@ -290,6 +290,19 @@ impl Transport for SimTransport {
             false => 0,
         };
         self.routes.lock().entry(peer).or_default().silence.judge(heard, now)
+    }
+
+    fn link_stats(&self, peer: NodeId) -> LinkStats {
+        let now = self.network.time.elapsed();
+        let (inbound_attempts, back) = self
+            .network
+            .with_link(peer, self.own.node, |link| (link.handshakes, link.least_delay(now)));
+        self.network.with_link(self.own.node, peer, |link| LinkStats {
+            round_trip: link.least_delay(now) + back,
+            packets_sent: link.samples,
+            packets_lost: link.losses,
+            inbound_attempts,
+        })
     }
 
     fn serve(&self, handler: Arc<dyn Handler>) {

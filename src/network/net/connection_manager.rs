@@ -102,12 +102,13 @@ impl ConnectionManager {
 
     /// Returns an open control connection to the node at `address`, if one exists.
     pub(super) fn control_connection_at(&self, address: SocketAddr) -> Option<Arc<PeerConnection>> {
-        let peer = {
-            let peer_table = self.peer_table.read();
-            let node = peer_table.nodes.get(&address)?;
-            Arc::clone(peer_table.peers.get(node)?)
-        };
-        peer.route(ConnectionClass::Control).live()
+        self.peer_at(address)?.route(ConnectionClass::Control).live()
+    }
+
+    /// Returns the entry for the node at `address`, if that node is known.
+    pub(super) fn peer_at(&self, address: SocketAddr) -> Option<Arc<Peer>> {
+        let peer_table = self.peer_table.read();
+        peer_table.peers.get(peer_table.nodes.get(&address)?).cloned()
     }
 
     /// Returns the route to an address whose node id is unknown, or `None` if too many such

@@ -79,8 +79,8 @@ pub use quic::{QuicConfig, QuicTransport};
 pub use secret::{ClusterSecret, SECRET_BYTES_MIN, WeakSecret};
 pub use silence::{SILENCE_POLL_INTERVAL, SilenceDetector};
 pub use transport::{
-    BulkReceiver, BulkSender, BulkStream, FrameMetadata, Handler, HandlerError, Message, PeerError,
-    RequestContext, ServiceId, Transport,
+    BulkReceiver, BulkSender, BulkStream, FrameMetadata, Handler, HandlerError, LinkStats, Message,
+    PeerError, RequestContext, ServiceId, Transport,
 };
 
 #[cfg(test)]

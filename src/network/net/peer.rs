@@ -16,6 +16,7 @@ use super::connection_manager::ConnectionManager;
 use super::endpoint::{ConnectionClass, QuicLimits};
 use super::silence::SilenceDetector;
 use super::stream::code;
+use super::transport::LinkStats;
 use quorate_base::env::{Monotonic, is_bulk, timeout_at};
 use quorate_base::types::{ExponentialBackoff, NodeId};
 
@@ -55,6 +56,8 @@ pub(super) struct Peer {
     pub(super) silence: SilenceDetector,
     /// Number of times that a bulk TCP connection showed the peer to be alive.
     tcp_activity: AtomicU64,
+    /// Number of connection attempts from the peer's address.
+    inbound_attempts: AtomicU64,
 }
 
 impl Peer {
@@ -70,6 +73,7 @@ impl Peer {
             control_budget: Arc::new(Semaphore::new(CONTROL_BUDGET_BYTES)),
             silence: SilenceDetector::default(),
             tcp_activity: AtomicU64::new(0),
+            inbound_attempts: AtomicU64::new(0),
         }
     }
 
@@ -103,6 +107,23 @@ impl Peer {
         let links = self.routes.iter().filter_map(|route| route.live());
         let packets: u64 = links.map(|link| link.connection.stats().udp_rx.datagrams).sum();
         packets + self.tcp_activity()
+    }
+
+    pub(super) fn record_inbound_attempt(&self) {
+        self.inbound_attempts.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns the counters of the control connection. Bulk transfers cause losses even on a healthy
+    /// link, because congestion control raises their rate until packets are dropped.
+    pub(super) fn link_stats(&self) -> LinkStats {
+        let link = self.route(ConnectionClass::Control).live();
+        let path = link.map(|link| link.connection.stats().path).unwrap_or_default();
+        LinkStats {
+            round_trip: path.rtt,
+            packets_sent: path.sent_packets,
+            packets_lost: path.lost_packets,
+            inbound_attempts: self.inbound_attempts.load(Ordering::Relaxed),
+        }
     }
 
     /// Marks the peer as registered, so that its entry outlives its connections.

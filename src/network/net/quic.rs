@@ -21,14 +21,14 @@ use super::frame::{FRAME_BYTES_MAX, FrameKind};
 use super::identity::PeerIdentity;
 use super::metrics;
 use super::peer::{DialTarget, Peer};
-use super::purpose::ConnectionPurpose;
+use super::purpose::{ConnectionPurpose, is_far};
 use super::runtime::with_connection_class;
 use super::server::{GOSSIP_BYTES_MAX, SMALL_BYTES_MAX, write_and_finish};
 use super::stream::{StreamWriter, code, oversized_length, pack};
 use super::tcp::{self, BulkTcpEndpoint};
 use super::timed_stream::timed;
 use super::transport::{
-    BulkStream, FrameMetadata, Handler, Message, PeerError, ServiceId, Transport,
+    BulkStream, FrameMetadata, Handler, LinkStats, Message, PeerError, ServiceId, Transport,
 };
 use quorate_base::env::timeline::{self, Resource};
 use quorate_base::env::{Clock, Entropy, Monotonic, TaskHandle, Tasks, log, timeout_at};
@@ -333,6 +333,22 @@ impl Transport for QuicTransport {
         self.manager.secret_mismatches()
     }
 
+    fn link_stats(&self, peer: NodeId) -> LinkStats {
+        self.manager.find_peer(peer).map(|peer| peer.link_stats()).unwrap_or_default()
+    }
+
+    fn uses_bulk_port(&self) -> bool {
+        self.manager.limits.pipes > 0
+    }
+
+    async fn is_bulk_port_blocked(&self, peer: NodeId) -> bool {
+        let peer = self.manager.find_peer(peer).filter(|_| self.uses_bulk_port());
+        match peer.and_then(|peer| peer.route(ConnectionClass::Control).live()) {
+            Some(link) if !is_far(link.connection.min_rtt()) => tcp::is_blocked(&link).await,
+            _ => false,
+        }
+    }
+
     fn serve(&self, handler: Arc<dyn Handler>) {
         *self.manager.handler.write() = Some(handler);
     }
@@ -411,6 +427,9 @@ async fn accept(manager: Arc<ConnectionManager>) {
 
 async fn accept_connection(manager: Arc<ConnectionManager>, incoming: Incoming) {
     let address = canonical_address(incoming.remote_address());
+    if let Some(peer) = manager.peer_at(address) {
+        peer.record_inbound_attempt();
+    }
     let deadline = manager.clock.monotonic() + manager.limits.idle_timeout;
     let purpose = ConnectionPurpose::from_initial_cid(&incoming.orig_dst_cid());
     let accepted = with_connection_class(purpose.class(), || {

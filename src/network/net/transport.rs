@@ -177,6 +177,20 @@ pub trait FrameMetadata: Send + Sync + 'static {
     fn incoming(&self, peer: NodeId, layout_version: u64, hybrid_time: u64);
 }
 
+/// Counters of the traffic with one peer. They can restart from zero with a new connection.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LinkStats {
+    /// The current round-trip time, including the time in queues.
+    pub round_trip: std::time::Duration,
+    /// The number of control packets sent to the peer.
+    pub packets_sent: u64,
+    /// The number of those packets that were lost.
+    pub packets_lost: u64,
+    /// The number of connection attempts from the peer's address. They are not authenticated, so
+    /// this number may only be used to describe a link that is known to be broken.
+    pub inbound_attempts: u64,
+}
+
 /// Client and server interface for communication with peers.
 #[async_trait]
 pub trait Transport: Send + Sync + 'static {
@@ -231,6 +245,24 @@ pub trait Transport: Send + Sync + 'static {
     /// no cluster secret in common.
     fn secret_mismatches(&self) -> Vec<SocketAddr> {
         Vec::new()
+    }
+
+    /// Returns the counters of the link to `peer`.
+    #[doc(hidden)]
+    fn link_stats(&self, _peer: NodeId) -> LinkStats {
+        LinkStats::default()
+    }
+
+    /// Returns whether this node is configured to use a TCP port for bulk data.
+    #[doc(hidden)]
+    fn uses_bulk_port(&self) -> bool {
+        false
+    }
+
+    /// Probes the TCP port of `peer`. Returns false if this node would not use that port anyway.
+    #[doc(hidden)]
+    async fn is_bulk_port_blocked(&self, _peer: NodeId) -> bool {
+        false
     }
 
     /// Installs `handler` for all subsequent peer requests.

@@ -59,7 +59,7 @@ pub(super) use pool::{BulkTcpPool, maintain_pool};
 pub(super) use reader::BulkTcpReader;
 pub(super) use record::SPARE_BYTES;
 pub(super) use redirect::{BulkTcpError, REDIRECT_MARKER_BYTES, decode_redirect};
-pub(super) use socket::{BulkTcpEndpoint, accept, listen};
+pub(super) use socket::{BulkTcpEndpoint, accept, is_blocked, listen};
 pub(super) use writer::BulkTcpWriter;
 
 #[cfg(test)]

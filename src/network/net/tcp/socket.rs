@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use socket2::SockRef;
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -99,6 +100,10 @@ async fn accept_connection(
     mut socket: TcpStream,
     descriptor: OwnedSemaphorePermit,
 ) -> io::Result<()> {
+    // A connection without data is a probe of the port.
+    if socket.peek(&mut [0]).await? == 0 {
+        return Ok(());
+    }
     let hello = hello(&mut socket).await?;
     let link = manager.tcp.links.lock().get(&hello.session_id).and_then(Weak::upgrade);
     let link =
@@ -122,14 +127,9 @@ pub(super) async fn dial(
     permits: ConnectionPermits,
 ) -> io::Result<BulkTcpConnection> {
     let manager = &link.manager;
-    let address =
-        link.peer.address().unwrap_or(canonical_address(link.connection.remote_address()));
+    let address = address_of(link);
     let dialling = async {
-        let socket = socket_for(address)?;
-        if !manager.tcp.ip.is_unspecified() && manager.tcp.ip.is_ipv4() == address.is_ipv4() {
-            socket.bind(SocketAddr::new(manager.tcp.ip, 0))?;
-        }
-        let mut socket = socket.connect(address).await?;
+        let mut socket = outbound_socket(manager, address)?.connect(address).await?;
         socket.set_nodelay(true)?;
         SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES)?;
         // With zero linger, closing sends a reset, which the peer sees even if it has unread data.
@@ -146,6 +146,32 @@ pub(super) async fn dial(
     );
     let dialled = dialled.await.unwrap_or(Err(io::ErrorKind::TimedOut.into()));
     dialled.map_err(|error: io::Error| io::Error::other(format!("TCP address {address}: {error}")))
+}
+
+/// Probes the TCP port of the peer of `link` with an empty connection, which the peer must close.
+pub(in crate::net) async fn is_blocked(link: &PeerConnection) -> bool {
+    let (manager, address) = (&link.manager, address_of(link));
+    // A lack of file descriptors implies nothing about the port.
+    let Ok(socket) = outbound_socket(manager, address) else { return false };
+    let probe = async {
+        let mut socket = socket.connect(address).await?;
+        socket.shutdown().await?;
+        socket.peek(&mut [0]).await
+    };
+    let deadline = deadline_in(&*manager.clock, manager.limits.dial_timeout);
+    !matches!(timeout_at(&*manager.clock, deadline, probe).await, Some(Ok(0)))
+}
+
+fn address_of(link: &PeerConnection) -> SocketAddr {
+    link.peer.address().unwrap_or(canonical_address(link.connection.remote_address()))
+}
+
+fn outbound_socket(manager: &ConnectionManager, address: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = socket_for(address)?;
+    if !manager.tcp.ip.is_unspecified() && manager.tcp.ip.is_ipv4() == address.is_ipv4() {
+        socket.bind(SocketAddr::new(manager.tcp.ip, 0))?;
+    }
+    Ok(socket)
 }
 
 /// Creates a socket with `SO_REUSEADDR` (socket(7)), so that a node can listen on a port that
