@@ -61,6 +61,26 @@ groups:
           severity: critical
         annotations:
           summary: "A write or fsync failed, and this node rejects writes. Check its log and its disk, then restart it."
+      - alert: QuorateDiskHung
+        expr: quorate_disks_unresponsive{state="hung"} > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "A disk of this node does not respond. Run 'quorate status' for its directory, and check the kernel log."
+      - alert: QuorateDiskSyncSlow
+        expr: quorate_disks_unresponsive{state="slow"} > 0
+        for: 5m
+        annotations:
+          summary: "Every fsync on a disk of this node takes at least 400 ms. Run 'quorate status' for its directory."
+      - alert: QuorateLinkFaulty
+        expr: quorate_peer_links{state!="ok"} > 0
+        for: 2m
+        annotations:
+          summary: "Links from this node that are {{ $labels.state }}: {{ $value }}. Run 'quorate node links'."
+      - alert: QuorateLogLinesDropped
+        expr: increase(quorate_log_lines_dropped_total[10m]) > 0
+        annotations:
+          summary: "This node drops log lines because its stderr is blocked or failing. Check the log collector and its disk."
       - alert: QuorateDiskOut
         expr: quorate_disks{state=~"failed|missing|unused"} > 0
         annotations:

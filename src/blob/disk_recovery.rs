@@ -1,11 +1,6 @@
-//! Disk recovery for nodes with several disks. It stops a failed disk, and drains a disk that is
-//! offline or retiring.
+//! Disk recovery for nodes with several disks. It drains a disk that is offline or retiring.
 //!
 //! # Failure handling
-//! - *A disk is removed while it is idle*, or writes keep succeeding on files that no longer exist.
-//!   Every disk is probed every two seconds.
-//! - *A disk hangs.* Its probe times out after one minute. Reads switch to other nodes before then,
-//!   and the number of reads that wait for one disk is limited.
 //! - *A disk is offline.* The rows of all its extents are flagged as missing. The flag queues each
 //!   extent for the fetcher, and prevents anti-entropy from reporting the extent's partition as in
 //!   sync. No partition can be verified until the last row is flagged. The fetcher then copies
@@ -15,7 +10,6 @@
 //!   index shows the remaining extents, and the next pass continues with them.
 
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -25,10 +19,8 @@ use prometheus::IntCounter;
 
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::env::{
-    Monotonic, NextStep, Step, Worker, deadline_in, log, metrics, probe, timeout_at,
-};
-use quorate_base::types::{DiskId, ExtentId};
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, log, metrics, probe};
+use quorate_base::types::ExtentId;
 use quorate_cluster::tables::ReplicationError;
 use quorate_store::{DrainingDisk, Family, StoreError, StoredExtent};
 
@@ -43,15 +35,6 @@ static MOVED_BYTES: LazyLock<IntCounter> = LazyLock::new(|| {
         "Bytes moved between the disks of this node, from retiring disks or to another medium.",
     )
 });
-
-const PROBE_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Minimum delay before a probe, so that a burst of failed writes triggers only one.
-const PROBE_PAUSE_MIN: Duration = Duration::from_millis(50);
-
-/// Probe timeout in seconds. The seconds are counted one at a time, so that a paused process is not
-/// mistaken for a hung disk.
-const PROBE_SECONDS_MAX: u32 = 60;
 
 /// Polling interval for disks to drain, and the minimum pause between two passes over a disk.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -91,7 +74,7 @@ pub(super) enum Source {
     Offline,
 }
 
-/// The worker state for detecting failed disks and draining offline or retiring disks.
+/// The worker state for draining offline or retiring disks.
 #[derive(Clone)]
 pub(super) struct DiskRecovery {
     context: Arc<BlobContext>,
@@ -103,42 +86,12 @@ impl DiskRecovery {
         Self { context: Arc::clone(context), registrar: registrar.clone() }
     }
 
-    /// Returns the workers that probe and drain disks.
-    pub(super) fn workers(&self) -> [Worker; 2] {
-        let probing: Step<Self> = |recovery| recovery.probe_disks().map(Some).boxed();
+    /// Returns the worker that drains disks.
+    pub(super) fn worker(self) -> Worker {
         let draining: Step<(Self, DrainPasses)> =
             |(recovery, passes)| recovery.drain_disks(passes).map(Some).boxed();
-        [
-            Worker::new("disk probe", NextStep::now(), self.clone(), probing),
-            Worker::new(
-                "disk emptying",
-                NextStep::now(),
-                (self.clone(), DrainPasses::new()),
-                draining,
-            )
-            .counting("bytes", || MOVED_BYTES.get()),
-        ]
-    }
-
-    async fn probe_disks(&self) -> NextStep {
-        join_all(self.context.segments.to_probe().into_iter().map(|disk| self.probe_disk(disk)))
-            .await;
-        NextStep::called(&self.context.segments.troubled())
-            .within(PROBE_INTERVAL)
-            .gathering(PROBE_PAUSE_MIN)
-    }
-
-    async fn probe_disk(&self, disk: DiskId) {
-        let (clock, mut probing) = (self.context.clock(), pin!(self.context.segments.probe(disk)));
-        for _ in 0..PROBE_SECONDS_MAX {
-            let deadline = deadline_in(&*clock, Duration::from_secs(1));
-            if timeout_at(&*clock, deadline, &mut probing).await.is_some() {
-                return;
-            }
-        }
-        self.context
-            .segments
-            .fail(disk, format!("the disk did not respond for {PROBE_SECONDS_MAX} s"));
+        Worker::new("disk emptying", NextStep::now(), (self, DrainPasses::new()), draining)
+            .counting("bytes", || MOVED_BYTES.get())
     }
 
     /// Runs one small step for each disk, so that a long move does not delay the recovery of a

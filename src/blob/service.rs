@@ -168,7 +168,7 @@ impl Blobs {
             workers.push(Scrubber::new(context, registrar, rebuilder).worker(*scrub_interval));
         }
         if context.segments.are_several() {
-            workers.extend(DiskRecovery::new(context, registrar).workers());
+            workers.push(DiskRecovery::new(context, registrar).worker());
             workers.extend(MediaMover::worker(context, registrar, *scrub_interval));
         }
         workers

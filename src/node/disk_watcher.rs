@@ -25,6 +25,7 @@ use quorate_base::env::{NextStep, Step, Worker, log};
 use quorate_cluster::membership::{Liveness, PeerState, facts};
 use quorate_store::{DiskSpace, StoreError};
 
+use super::disk_probe::report::StallReport;
 use super::full_disk_detector::{FullDiskDetector, Usage};
 use super::start::Node;
 
@@ -65,8 +66,12 @@ fn classify(
     }
 }
 
-/// Returns the disk state that `peer` publishes.
+/// Returns the disk state that `peer` publishes. A node counts as stopped while a hang blocks all
+/// of its writes.
 pub(super) fn published_disk_state(peer: &PeerState) -> DiskState {
+    if StallReport::of(peer).blocks_writes {
+        return DiskState::Stopped;
+    }
     let published = peer.facts.get(facts::DISK);
     let state =
         DiskState::ALL.into_iter().find(|state| published.is_some_and(|t| t == state.name()));
@@ -128,10 +133,10 @@ impl Node {
 
     fn check_disk(&self, detector: &mut FullDiskDetector) -> DiskState {
         let segments = self.blobs.segments();
-        let measured = segments.measure_headroom();
+        segments.refresh_space();
         self.refresh_disk_state();
         self.publish_slow_disks();
-        let space_check = measured.and_then(|()| segments.check_room_for_rows(0));
+        let space_check = segments.check_room_for_rows(0);
         let space_check = space_check.and_then(|()| segments.check_headroom(0));
         let rejected = self.recently_full(detector);
         let space_check =
@@ -144,7 +149,7 @@ impl Node {
         self.membership.gossip().publish(FULL_DIRECTORY, directory.unwrap_or_default());
         // Compare the metadata disk with the total of all data disks, and use the fuller of the
         // two.
-        let spaces = [self.environment().segments.space(), segments.space()].into_iter().flatten();
+        let spaces = [segments.metadata_space()].into_iter().chain(segments.space());
         let fullest =
             spaces.min_by_key(|space| space.free.saturating_mul(100) / space.total.max(1));
         classify(self.stopped_disk().as_ref(), space_check, fullest)

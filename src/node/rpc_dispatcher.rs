@@ -1,6 +1,6 @@
 //! The dispatcher that routes each request from a peer to the component that serves it.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -23,6 +23,8 @@ use quorate_sync::events::{WATCH_SERVICE, WatchHub};
 use quorate_topology::{TOPOLOGY_SERVICE, Topology};
 
 use super::admin::peer_queries::{QUERY_SERVICE, QueryServer};
+use super::links::service::LINK_SERVICE;
+use super::start::Node;
 
 /// The handler for all peer RPCs, which dispatches them by service id.
 pub(super) struct RpcDispatcher {
@@ -35,6 +37,7 @@ pub(super) struct RpcDispatcher {
     pub(super) object_monitor: Arc<ObjectMonitor>,
     pub(super) watch_hub: WatchHub,
     pub(super) peer_queries: QueryServer,
+    pub(super) node: Weak<Node>,
     /// Server for calls that use a bulk stream because the request or its response does not fit
     /// into one frame.
     pub(super) large_calls: LargeCallServer,
@@ -57,6 +60,10 @@ impl RpcDispatcher {
             TOPOLOGY_SERVICE => self.topology.serve(request).await,
             OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await.map(inline_response),
             QUERY_SERVICE => self.peer_queries.serve(request).await.map(inline_response),
+            LINK_SERVICE => match self.node.upgrade() {
+                Some(node) => Box::pin(node.serve_links(request)).await,
+                None => Err(HandlerError::Refused("the node is stopping".to_owned())),
+            },
             WATCH_SERVICE => self.watch_hub.serve(context.peer, &request),
             ServiceId(number) => Err(HandlerError::Refused(format!("unknown service {number}"))),
         }

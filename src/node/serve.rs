@@ -17,7 +17,9 @@ use quorate_access::identity_providers::Federation;
 use quorate_admin::admin_api::routes_with;
 use quorate_admin::console::Api;
 use quorate_api::s3::Health;
-use quorate_base::env::{OsClock, OsEntropy, Tasks, blocking, log, metrics};
+use quorate_base::env::{
+    OsClock, OsEntropy, Tasks, blocking, deadline_in, log, metrics, timeout_at,
+};
 use quorate_base::ring::PartitionCount;
 use quorate_base::types::{ByteCount, Zone};
 use quorate_blob::BlobRepairSettings;
@@ -43,6 +45,7 @@ use super::config::{
 };
 use super::console::{self, ConsoleBackends, ConsoleHandlers};
 use super::discovery::Discovery;
+use super::disk_probe::history::HUNG_AFTER;
 use super::drain::Drain;
 use super::layout_overrides::warn_about_overrides;
 use super::listeners::{HttpListeners, http_limits};
@@ -267,7 +270,11 @@ impl RunningNode {
         let stops = self.servers.into_iter().map(|server| server.stop(timeout));
         futures_util::future::join_all(stops).await;
         self.logs.flush().await;
-        self.node.stop().await;
+        // Acknowledged writes are already durable, so a hung disk need not delay the exit.
+        let clock = &*self.node.environment().clock;
+        if timeout_at(clock, deadline_in(clock, HUNG_AFTER), self.node.stop()).await.is_none() {
+            log::error!("skipped the final checkpoint because a disk did not respond");
+        }
         self.transport.close(Duration::from_secs(1)).await;
         log::info!("stopped");
     }

@@ -38,6 +38,8 @@ use quorate_sync::events::WatchHub;
 use quorate_topology::{LayoutRow, Topology};
 
 use super::admin::peer_queries::QueryServer;
+use super::disk_probe::DiskProbes;
+use super::links::LinkMonitor;
 use super::media::MediaSettings;
 use super::peers::GossipPeerView;
 use super::rpc_dispatcher::RpcDispatcher;
@@ -273,6 +275,10 @@ pub struct Node {
     pub(super) importer: OnceLock<Arc<Importer>>,
     /// The sessions of request traces.
     pub(super) tracer: Arc<Tracer>,
+    /// The state of the probes that detect hung and slow disks.
+    pub(super) disk_probes: DiskProbes,
+    /// The state of the links to the peers.
+    pub(super) links: LinkMonitor,
     /// The background workers.
     pub(super) workers: Workers,
     /// The server of the administrative queries of peers.
@@ -364,6 +370,8 @@ impl Node {
             seams: environment,
             settings,
             peer_queries: QueryServer::default(),
+            disk_probes: DiskProbes::default(),
+            links: LinkMonitor::default(),
             certificate: OnceLock::new(),
             connector: OnceLock::new(),
             notifier: OnceLock::new(),
@@ -380,7 +388,7 @@ impl Node {
         Ok(node)
     }
 
-    fn rpc_dispatcher(&self) -> RpcDispatcher {
+    fn rpc_dispatcher(self: &Arc<Self>) -> RpcDispatcher {
         RpcDispatcher {
             membership: Arc::clone(&self.membership),
             coordinator: self.coordinator.clone(),
@@ -391,6 +399,7 @@ impl Node {
             object_monitor: Arc::clone(&self.object_monitor),
             watch_hub: self.watch_hub.clone(),
             peer_queries: self.peer_queries.clone(),
+            node: Arc::downgrade(self),
             large_calls: LargeCallServer::default(),
         }
     }

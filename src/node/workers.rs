@@ -42,6 +42,8 @@ impl Node {
             self.rebuild_worker(),
             self.vote_recovery_worker(),
             self.disk_watcher(),
+            self.disk_prober(),
+            self.link_watcher(),
             self.stats_publisher(),
         ]);
     }
@@ -85,12 +87,12 @@ impl Node {
         let (disks, meta) = (self.blobs.segments().clone(), Arc::clone(&self.environment().meta));
         let measure = move || {
             meta.update_metrics();
-            (disks.space(), meta.log_bytes())
+            (disks.space(), meta.log_bytes(), disks.figures(), meta.figures())
         };
-        if let Some((Ok(space), log_bytes)) = blocking(&self.environment().tasks, measure).await {
+        if let Some((Ok(space), log_bytes, segments, meta)) =
+            blocking(&self.environment().tasks, measure).await
+        {
             let gossip = self.membership.gossip();
-            let (segments, meta) =
-                (self.blobs.segments().figures(), self.environment().meta.figures());
             metrics::update_resources(&meta, &segments, space, &self.peers());
             let used = segments.bytes.saturating_add(meta.disk_bytes);
             gossip.publish("used", used.to_string());

@@ -46,6 +46,7 @@ use super::identity::{
 };
 use super::imports::{CancelImportRequest, StartImportReport, StartImportRequest};
 use super::layout::CommitRequest;
+use super::links::LinksReport;
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
 use super::nodes::{MaintenanceRequest, StopReport, StopRequest};
 use super::object_health::{LossReport, ObjectList, ObjectListQuery};
@@ -122,6 +123,8 @@ endpoints! {
         /// Make all nodes reread their configuration and TLS certificate. If a node finds an invalid
         /// file, no node changes anything, and the response has the status 200 too.
         RELOAD_SETTINGS: POST "/v1/config/reload", () => OK ReloadReport;
+        /// Get the round-trip times and the faults of the links between all nodes.
+        LINKS: GET "/v1/links", () => OK LinksReport;
         /// Get the metrics, workers and disks of any node.
         NODE_DIAGNOSTICS: GET "/v1/nodes/{name}/diagnostics", () => OK NodeDiagnostics;
     }

@@ -27,6 +27,7 @@ mod iam_import;
 mod identity;
 mod imports;
 mod layout;
+mod links;
 mod model;
 mod nodes;
 mod object_health;
@@ -81,6 +82,7 @@ pub use identity::{
 };
 pub use imports::{CancelImportRequest, StartImportReport, StartImportRequest};
 pub use layout::{CommitRequest, LayoutChange};
+pub use links::{LinkFault, LinkState, LinksReport, NodeLinks};
 pub use model::{
     ClusterStatus, DiskState, Finding, Health, HealthLevel, HintsReport, Location, MemberState,
     NodeStatus, QuorumShortfall, READ_ONLY, RebuildProgress, Replica, ReplicaContent, RingNode,

@@ -26,6 +26,7 @@ pub(super) const ALLOWED: &[&Operation] = &[
     endpoints::USAGE.operation,
     endpoints::SETTINGS.operation,
     endpoints::NODE_DIAGNOSTICS.operation,
+    endpoints::LINKS.operation,
     endpoints::LIST_SITES.operation,
     endpoints::LIST_PLACEMENTS.operation,
     endpoints::LAYOUT.operation,

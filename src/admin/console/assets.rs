@@ -67,6 +67,7 @@ const ASSETS: &[Asset] = assets![
     "integrity.js",
     "kv.js",
     "layout.js",
+    "links.js",
     "main.js",
     "notifications.js",
     "object-actions.js",

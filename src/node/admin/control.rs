@@ -70,7 +70,7 @@ impl AdminBackend {
     pub(crate) fn unavailable_reason(&self) -> Option<String> {
         self.non_member_reason().or_else(|| {
             let stopped = self.node.stopped_disk().map(|error| error.to_string());
-            stopped.or_else(|| self.node.registry().unready())
+            stopped.or_else(|| self.node.hang_reason()).or_else(|| self.node.registry().unready())
         })
     }
 

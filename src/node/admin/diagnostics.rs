@@ -14,7 +14,7 @@ const DISKS_TIMEOUT: Duration = Duration::from_secs(5);
 impl AdminBackend {
     /// Returns the diagnostics of the node with the name or ID `wanted`.
     pub(super) async fn diagnostics(&self, wanted: &str) -> ApiResult<NodeDiagnostics> {
-        let mut nodes = self.queried_nodes().into_iter();
+        let mut nodes = self.node.queried_nodes().into_iter();
         let Some((_, node)) = nodes.find(|(name, id)| name == wanted || id.to_string() == wanted)
         else {
             let message = format!("'{wanted}' is neither a member nor a running node");

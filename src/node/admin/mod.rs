@@ -30,6 +30,7 @@ mod settings;
 mod sites;
 pub(super) mod status;
 mod stop_check;
+mod stop_evidence;
 mod survival;
 mod targets;
 pub(super) mod traffic;

@@ -19,6 +19,7 @@ use quorate_cluster::membership::Liveness;
 use quorate_network::net::{HandlerError, Message, PeerError, ServiceId, call_large};
 
 use super::control::AdminBackend;
+use crate::start::Node;
 
 /// The ID of the RPC service for administrative queries.
 pub(crate) const QUERY_SERVICE: ServiceId = ServiceId(20);
@@ -56,6 +57,18 @@ impl QueryServer {
     }
 }
 
+impl Node {
+    /// Returns this node, all members and the other nodes that are up, sorted by name.
+    pub(crate) fn queried_nodes(&self) -> BTreeSet<(String, NodeId)> {
+        let membership = &self.membership;
+        let (layout, peers) = (membership.holder().current(), membership.gossip().peers());
+        let members = layout.iter().flat_map(|layout| layout.members()).map(|member| member.node);
+        let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up).map(|peer| peer.node);
+        let (names, local) = (self.names(), self.coordinator.context().node);
+        members.chain(up).chain([local]).map(|node| (name_of(&names, node), node)).collect()
+    }
+}
+
 impl AdminBackend {
     async fn answer(&self, query: PeerQuery) -> Result<Message, String> {
         let json = match query {
@@ -67,22 +80,12 @@ impl AdminBackend {
         json.map(Message::from).map_err(|error| error.to_string())
     }
 
-    /// Returns this node, all members and the other nodes that are up, sorted by name.
-    pub(super) fn queried_nodes(&self) -> BTreeSet<(String, NodeId)> {
-        let membership = &self.node.membership;
-        let (layout, peers) = (membership.holder().current(), membership.gossip().peers());
-        let members = layout.iter().flat_map(|layout| layout.members()).map(|member| member.node);
-        let up = peers.iter().filter(|peer| peer.liveness == Liveness::Up).map(|peer| peer.node);
-        let (names, local) = (self.node.names(), self.node.coordinator.context().node);
-        members.chain(up).chain([local]).map(|node| (name_of(&names, node), node)).collect()
-    }
-
     /// Sends `query` to all nodes, and returns their responses and the nodes without a response.
     pub(super) async fn ask_all<R: DeserializeOwned>(
         &self,
         query: PeerQuery,
     ) -> (Vec<R>, Vec<MissingResponse>) {
-        let (names, nodes): (Vec<_>, Vec<_>) = self.queried_nodes().into_iter().unzip();
+        let (names, nodes): (Vec<_>, Vec<_>) = self.node.queried_nodes().into_iter().unzip();
         let results = join_all(nodes.into_iter().map(|node| self.ask::<R>(node, query))).await;
         let (mut responses, mut missing) = (Vec::new(), Vec::new());
         for (name, result) in names.into_iter().zip(results) {

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::join3;
+use futures_util::future::{join, join3};
 
 use crate::drain::is_draining;
 use crate::quorum::ability;
@@ -34,7 +34,7 @@ const CACHE_TTL: Duration = Duration::from_secs(1);
 /// The time and the result of the last check of this node.
 pub(crate) type StopCache = tokio::sync::Mutex<Option<(Monotonic, bool)>>;
 
-fn obstacle(code: &str, summary: String, next: &str) -> StopObstacle {
+pub(super) fn obstacle(code: &str, summary: String, next: &str) -> StopObstacle {
     let (code, next) = (code.to_owned(), next.to_owned());
     StopObstacle { code, summary, next, is_permanent: false, buckets: Vec::new() }
 }
@@ -87,11 +87,21 @@ impl Node {
     ) -> Result<StopReport, ReplicationError> {
         // A member that returns during the queries is not covered by their results.
         let mut absent = self.absent_members(&*self.coordinator.layout()?);
-        let (backlog, hints, ()) =
-            join3(self.repair.backlog(nodes), self.hints_report(), self.survey_replicas()).await;
+        let queries =
+            join3(self.repair.backlog(nodes), self.hints_report(), self.survey_replicas());
+        let ((mut backlog, hints, ()), evidence) = join(queries, self.stop_evidence(nodes)).await;
+        if let Ok(backlog) = &mut backlog {
+            backlog.uncertain.extend(&evidence.silent);
+        }
         let layout = self.coordinator.layout()?;
         absent.extend(self.absent_members(&layout));
-        let mut obstacles = self.quorum_obstacles(&layout, nodes, &(&absent - nodes), ignored);
+        let absent = &(&absent - nodes) | &evidence.hung;
+        let mut obstacles = self.quorum_obstacles(&layout, nodes, &absent, ignored);
+        if obstacles.iter().any(|it| !it.is_permanent) {
+            obstacles.extend(self.hung_obstacle(&evidence));
+        } else if obstacles.is_empty() {
+            obstacles.extend(self.link_obstacle(&layout, (nodes, &absent), &evidence, ignored));
+        }
         let course = layout.course();
         if course.goal.is_some() || course.shifts.values().any(|it| course.waits_for(it)) {
             let summary = "a layout change is moving data between nodes".to_owned();
@@ -101,7 +111,7 @@ impl Node {
         Ok(StopReport { is_ok: obstacles.is_empty(), nodes: self.sorted_names(nodes), obstacles })
     }
 
-    fn sorted_names(&self, nodes: &BTreeSet<NodeId>) -> Vec<String> {
+    pub(super) fn sorted_names(&self, nodes: &BTreeSet<NodeId>) -> Vec<String> {
         let known = self.names();
         let mut names: Vec<_> =
             nodes.iter().map(|it| quorate_base::types::name_of(&known, *it)).collect();
@@ -122,7 +132,7 @@ impl Node {
 
     /// Returns the quorums that `nodes` break by themselves, and those that they break together
     /// with the `absent` members.
-    fn quorum_obstacles(
+    pub(super) fn quorum_obstacles(
         &self,
         layout: &Layout,
         nodes: &BTreeSet<NodeId>,

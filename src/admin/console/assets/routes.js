@@ -9,6 +9,7 @@ export const PAGES = {
   repair: { load: () => import('./repair.js'), menu: 'Repair', isForOperators: true },
   integrity: { load: () => import('./integrity.js'), menu: 'Integrity', isForOperators: true },
   disks: { load: () => import('./disks.js'), menu: 'Disks', isForOperators: true },
+  links: { load: () => import('./links.js'), menu: 'Network', isForOperators: true },
   configuration: { load: () => import('./configuration.js'), menu: 'Configuration', isForOperators: true },
   buckets: { load: () => import('./buckets.js'), menu: 'Buckets' },
   objects: { load: () => import('./objects.js'), under: 'buckets' },
@@ -30,7 +31,7 @@ export const PAGES = {
 /** The sections of the menu, with their pages. The last section takes the pages that no section names. */
 export const SECTIONS = {
   Storage: ['buckets'],
-  Operations: ['cluster', 'top', 'ring', 'layout', 'repair', 'integrity', 'disks', 'configuration', 'sites'],
+  Operations: ['cluster', 'top', 'ring', 'layout', 'repair', 'integrity', 'disks', 'links', 'configuration', 'sites'],
   Security: ['credentials', 'users', 'encryption'],
   Integrations: [],
 };

@@ -134,6 +134,12 @@ health_codes! {
             deletions.",
         action: "Free space on the disk, add a disk to `node.disks`, or delete objects and their old \
             versions. By default, space is reclaimed 60 to 90 seconds after a deletion.";
+    DiskHung = "DISK_HUNG", Warning,
+        meaning: "A disk has not responded for 10 seconds. If it holds the metadata or is the only \
+            data disk, the node is unready and stores no writes until the disk responds. One of \
+            several data disks is reported as `DISK_FAILED` after a minute.",
+        action: "Check the kernel log, and the disk's load, connection and SMART data. Do not stop \
+            other nodes meanwhile.";
     DiskMediumFull = "DISK_MEDIUM_FULL", Warning,
         meaning: "The fast or the regular disks of a node lack space, so some of their data is on \
             the other kind of disk. The data moves back once there is space.",
@@ -166,6 +172,10 @@ health_codes! {
         action: "Check the node's log and disk, then restart the node. If the log reports corrupt \
             tables, stop the node, empty its data directory, run `quorate node rebuild NAME` on \
             another member, and start the node.";
+    DiskSyncSlow = "DISK_SYNC_SLOW", Warning,
+        meaning: "For 20 seconds, every probe of a disk has taken at least 400 ms to fsync. Writes \
+            are slow whenever their quorum needs this node.",
+        action: "Check the kernel log, and the disk's load, connection and SMART data.";
     DiskUnused = "DISK_UNUSED", Warning,
         meaning: "A directory is listed in `node.disks`, but the node does not use it.",
         action: "Run `quorate disk list` to see the reason. Mount the correct, empty disk there and \
@@ -193,6 +203,24 @@ health_codes! {
             users. LDAP users cannot sign in on that node, but their existing credentials keep \
             working.",
         action: "Start the LDAP server, or correct the `[ldap]` section and restart the node.";
+    LinkBroken = "LINK_BROKEN", Warning,
+        meaning: "Two nodes are up, but cannot connect to each other. If only one direction fails, \
+            the finding names it. Requests through either node have one replica fewer.",
+        action: "Check the routes, and the firewall rules for UDP on the peer port. \
+            `quorate node links` shows all links.";
+    LinkLossy = "LINK_LOSSY", Warning,
+        meaning: "A link persistently loses about 3% of its packets or more, which delays requests.",
+        action: "Check the interfaces, cables and switches for errors and overload. \
+            `quorate node links` shows the loss.";
+    LinkSlow = "LINK_SLOW", Warning,
+        meaning: "Round trips between two nodes have taken at least 250 ms for about 20 seconds, \
+            usually because the link is saturated.",
+        action: "Check the speed and the load of the interfaces, and the CPU load of the nodes.";
+    LinkTcpBlocked = "LINK_TCP_BLOCKED", Warning,
+        meaning: "A node cannot connect to the peer port of a nearby node over TCP. Large objects \
+            use QUIC instead, which needs more CPU.",
+        action: "Allow TCP on the peer port and keep other listeners off that port, or set \
+            `peer.tcp = false`.";
     MetadataNarrow = "METADATA_NARROW", Warning,
         meaning: "A bucket has fewer metadata replicas than its erasure code needs, so its \
             objects become unavailable after fewer failures. The finding states the reason.",

@@ -2,6 +2,7 @@
 //! gossip.
 
 use crate::admin::status::name_of;
+use crate::disk_probe::report::StallReport;
 use crate::disk_watcher::FULL_DIRECTORY;
 use crate::disks::{CAPACITY_STATE, DISKS_RESTORED, EXCEEDS, REACHED, WORST_DISK};
 use quorate_admin::admin_api::{DiskState, Finding, NodeStatus};
@@ -139,6 +140,8 @@ pub(super) fn disk_state_finding(node: &NodeStatus, peers: &[PeerState]) -> Opti
     let directory = directory.map(|directory| format!(" ({directory})")).unwrap_or_default();
     let (code, summary, next) = match (node.liveness, node.disk) {
         (Liveness::Down, _) | (_, DiskState::Ok) => return None,
+        // `DISK_HUNG` reports this case.
+        _ if peer.is_some_and(|peer| StallReport::of(peer).blocks_writes) => return None,
         (_, DiskState::NearFull) => (
             HealthCode::DiskNearlyFull,
             format!("less than 10% of the disk space of node {name} is free"),

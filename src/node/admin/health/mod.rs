@@ -9,6 +9,7 @@ pub(crate) mod availability;
 pub(crate) mod codes;
 pub(crate) mod disks;
 pub(super) mod healing;
+mod links;
 mod media;
 pub(super) mod node_checks;
 mod objects;
@@ -18,6 +19,7 @@ pub(super) mod repair;
 mod secrets;
 mod sites;
 mod slow_disks;
+mod stalls;
 mod targets;
 
 #[cfg(test)]

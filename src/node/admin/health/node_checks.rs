@@ -28,6 +28,8 @@ impl Node {
         let mut findings = self.secret_findings();
         findings.extend(nodes.iter().filter_map(rebuilding_finding));
         findings.extend(nodes.iter().filter_map(no_vote_finding));
+        findings.extend(super::stalls::findings(peers));
+        findings.extend(super::links::findings(peers));
         findings.extend(disks::findings(peers));
         findings.extend(self.media_findings(peers));
         findings.extend(peers.iter().filter_map(super::slow_disks::finding));

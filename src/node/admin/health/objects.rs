@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use std::time::Duration;
+
 use futures_util::future::join;
 
 use crate::admin::status::urgency;
 use crate::start::Node;
 use quorate_admin::admin_api::{BucketLoss, ClusterStatus, Finding, LossReport, ObjectCounts};
 use quorate_admin::object_health::{ClusterObjects, Evidence, ShardTally, Tally};
-use quorate_base::env::log;
+use quorate_base::env::{deadline_in, log, timeout_at};
 use quorate_base::types::counted;
 use quorate_cluster::tables::{Inventory, Level};
 use quorate_registry::{BucketRecord, ShardId};
@@ -16,10 +18,20 @@ use quorate_registry::{BucketRecord, ShardId};
 use super::codes::HealthCode;
 use super::node_checks::abbreviated_list;
 
+/// The time for which a node with a hung disk waits for the state of repair.
+const HUNG_TIMEOUT: Duration = Duration::from_secs(3);
+
 impl Node {
     /// Returns the cluster status that `quorate status` shows.
     pub async fn status(&self, default_level: Level) -> ClusterStatus {
-        let (repair_health, ()) = join(self.repair_health(), self.survey_replicas()).await;
+        let clock = &*self.environment().clock;
+        let gather = Box::pin(join(self.repair_health(), self.survey_replicas()));
+        let gathered = match self.hang_reason() {
+            None => Some(gather.await),
+            // The state of repair is read from the disk, but the status must still report the hang.
+            Some(_) => timeout_at(clock, deadline_in(clock, HUNG_TIMEOUT), gather).await,
+        };
+        let repair_health = gathered.and_then(|(repair_health, ())| repair_health);
         let (repair_health, objects) = repair_health.unzip();
         let mut status = self.cluster_status(default_level, repair_health.as_ref());
         if let Some(objects) = objects {

@@ -71,6 +71,10 @@ impl Node {
 
     /// Adds the reason and the next step to a slow disk that has no other problem.
     pub(crate) fn describe_slow_disk(&self, mut disk: DiskInfo) -> DiskInfo {
+        if let Some(reason) = disk.id.and_then(|id| self.stall_of(id)) {
+            disk.reason.get_or_insert(reason);
+            disk.next.get_or_insert_with(|| super::stalls::NEXT_STEP.to_owned());
+        }
         let latency = disk.id.and_then(|id| self.blobs.reader().disk_latencies().remove(&id));
         if let Some(latency) =
             latency.filter(|it| it.is_slow && disk.held.is_some() && disk.next.is_none())

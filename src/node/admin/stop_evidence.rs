@@ -1,0 +1,86 @@
+//! The fresh evidence about disks and links that `quorate node ok-to-stop` requires.
+//!
+//! A health finding appears only after a fault has lasted for a while. The stop check cannot wait
+//! for that, so each remaining member syncs its disks and pings its peers during the check.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+
+use crate::links::service::{LinkQuery, QueryError, SelfCheck};
+use crate::start::Node;
+use quorate_admin::admin_api::StopObstacle;
+use quorate_base::env::mutation::has_bug;
+use quorate_base::ring::Layout;
+use quorate_base::types::NodeId;
+
+use super::health::node_checks::abbreviated_list;
+use super::stop_check::obstacle;
+
+/// The results of the tests of the remaining members.
+#[derive(Default)]
+pub(super) struct StopEvidence {
+    /// The members that are up, but did not respond.
+    pub(super) silent: BTreeSet<NodeId>,
+    /// The members with a disk that did not respond.
+    pub(super) hung: BTreeSet<NodeId>,
+    /// Each set of unreachable peers, with the members that reported it.
+    unreachable: BTreeMap<BTreeSet<NodeId>, BTreeSet<NodeId>>,
+}
+
+impl Node {
+    /// Tests the disks and links of all members other than `stopping`.
+    pub(super) async fn stop_evidence(&self, stopping: &BTreeSet<NodeId>) -> StopEvidence {
+        let layout = self.membership.holder().current();
+        let members: BTreeSet<NodeId> =
+            layout.iter().flat_map(|it| it.members()).map(|it| it.node).collect();
+        let remaining = &members - stopping;
+        let checks =
+            remaining.iter().map(|it| self.query_links::<SelfCheck>(*it, LinkQuery::Check));
+        let (checks, mut evidence) = (join_all(checks).await, StopEvidence::default());
+        for (&node, check) in remaining.iter().zip(checks) {
+            match check {
+                Ok(check) => {
+                    let is_hung = !check.do_disks_respond && !has_bug("stop-ignores-hung-disk");
+                    evidence.hung.extend(is_hung.then_some(node));
+                    let peers = &check.unreachable & &remaining;
+                    evidence.unreachable.entry(peers).or_default().insert(node);
+                }
+                // A rolling upgrade must be able to proceed.
+                Err(QueryError::Down | QueryError::Unsupported) => {}
+                Err(QueryError::Failed(_)) => evidence.silent.extend([node]),
+            }
+        }
+        evidence
+    }
+
+    /// Returns an obstacle if a remaining member would reach too few replicas as a gateway. Without
+    /// `stopping` and `absent`, the cluster as a whole must still have its quorums.
+    pub(super) fn link_obstacle(
+        &self,
+        layout: &Layout,
+        (stopping, absent): (&BTreeSet<NodeId>, &BTreeSet<NodeId>),
+        evidence: &StopEvidence,
+        ignored: &[String],
+    ) -> Option<StopObstacle> {
+        evidence.unreachable.iter().find_map(|(peers, gateways)| {
+            if peers.is_subset(absent) || has_bug("stop-ignores-broken-link") {
+                return None;
+            }
+            let lost = self.quorum_obstacles(layout, stopping, &(absent | peers), ignored).pop()?;
+            let [from, to] = [gateways, peers].map(|it| abbreviated_list(&self.sorted_names(it)));
+            let summary = format!("{from} cannot reach {to}, so {}", lost.summary);
+            let next = "repair the network between these nodes; see 'quorate node links'";
+            Some(StopObstacle { buckets: lost.buckets, ..obstacle("LINK_BROKEN", summary, next) })
+        })
+    }
+
+    /// Returns the obstacle that explains why members that are up count as down.
+    pub(super) fn hung_obstacle(&self, evidence: &StopEvidence) -> Option<StopObstacle> {
+        (!evidence.hung.is_empty()).then(|| {
+            let names = abbreviated_list(&self.sorted_names(&evidence.hung));
+            let next = "check the disks and the kernel log there; 'quorate status' names the disk";
+            obstacle("DISK_HUNG", format!("a disk does not respond on {names}"), next)
+        })
+    }
+}

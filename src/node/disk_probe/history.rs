@@ -1,0 +1,63 @@
+//! The rules that classify a disk as stalled, hung or slow. This module performs no I/O.
+
+use std::time::Duration;
+
+use quorate_base::env::Monotonic;
+
+/// The interval at which waiting times are updated.
+pub(super) const TICK: Duration = Duration::from_secs(1);
+
+/// The wait after which new extents avoid a disk. A false suspicion is harmless.
+pub(super) const STALLED_AFTER: Duration = Duration::from_secs(2);
+
+/// The wait after which a disk is reported as hung.
+pub(crate) const HUNG_AFTER: Duration = Duration::from_secs(10);
+
+/// The wait after which one of several data disks is given up, and its data is restored.
+pub(super) const FAILED_AFTER: Duration = Duration::from_secs(60);
+
+/// The duration from which a probe counts as slow.
+pub(crate) const SLOW_PROBE: Duration = Duration::from_millis(400);
+
+/// A disk is slow if all of its probes were slow for this long. A burst of writes is shorter, or
+/// lets some probes through.
+const SLOW_PERIOD: Duration = Duration::from_secs(20);
+
+/// The number of slow probes that distinguishes a slow disk from a single hang.
+const SLOW_PROBES_MIN: u32 = 4;
+
+/// The recent responsiveness of one disk.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ProbeHistory {
+    /// The time for which the oldest unfinished operation has been seen waiting.
+    pub(super) waited: Duration,
+    /// The duration of the last probe.
+    pub(super) latency: Duration,
+    pub(super) is_slow: bool,
+    /// The end of the first of the consecutive slow probes, and their number.
+    slow_run: Option<(Monotonic, u32)>,
+}
+
+impl ProbeHistory {
+    /// Records that the oldest unfinished operation has the age `oldest`. One call adds at most one
+    /// tick, so that a paused process is not mistaken for a hung disk.
+    pub(super) fn observe_wait(&mut self, oldest: Duration, since_last_call: Duration) {
+        self.waited = oldest.min(self.waited + since_last_call.min(TICK));
+    }
+
+    pub(super) fn record_probe(&mut self, started: Monotonic, now: Monotonic) {
+        self.latency = now.since(started);
+        if self.latency < SLOW_PROBE {
+            // The second fast probe in a row clears the state.
+            self.is_slow &= self.slow_run.take().is_some();
+            return;
+        }
+        let (since, probes) = self.slow_run.get_or_insert((now, 0));
+        *probes = probes.saturating_add(1);
+        self.is_slow |= *probes >= SLOW_PROBES_MIN && now.since(*since) >= SLOW_PERIOD;
+    }
+
+    pub(super) fn is_hung(&self) -> bool {
+        self.waited >= HUNG_AFTER
+    }
+}

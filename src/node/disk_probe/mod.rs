@@ -1,0 +1,190 @@
+//! The prober of this node's disks, which detects failed, hung and slow disks even on an idle node.
+//!
+//! # Invariants
+//! 1. A disk has at most one probe in progress, so a hung disk holds only one thread for probes.
+//! 2. The worker never waits for a probe, a disk or a row.
+//!
+//! # Failure handling
+//! - *One of several data disks hangs.* New extents avoid it. After a minute it is stopped like a
+//!   failed disk, so that the redundancy of its data is restored.
+//! - *The metadata disk or every data disk hangs.* The node is unready, and peers do not count on it
+//!   for writes. No disk is stopped, because its data could not be restored elsewhere.
+
+pub(crate) mod history;
+pub(crate) mod report;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::{Shared, join_all};
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use quorate_base::env::mutation::has_bug;
+use quorate_base::env::{Monotonic, NextStep, Step, Tasks, Worker, blocking};
+use quorate_base::types::DiskId;
+use quorate_store::{Batch, Durability, Family, Rows, StoreError};
+
+use crate::start::Node;
+use history::{FAILED_AFTER, HUNG_AFTER, ProbeHistory, STALLED_AFTER, TICK};
+use report::StallReport;
+
+/// The interval between the probes of an additional disk, which may be unmounted unnoticed.
+const DISK_INTERVAL: Duration = Duration::from_secs(2);
+const DATA_DIRECTORY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The minimum delay before a probe, so that a burst of failed writes triggers only one.
+const PROBE_PAUSE_MIN: Duration = Duration::from_millis(50);
+
+/// The key of the row that a probe writes. A sync without a write may not reach the device.
+const PROBE_KEY: &[u8] = b"probe";
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Volume {
+    Metadata,
+    Data(DiskId),
+}
+
+/// A future that completes when a probe ends.
+type RunningProbe = Shared<oneshot::Receiver<()>>;
+
+#[derive(Default)]
+struct ProbedVolume {
+    history: ProbeHistory,
+    started: Option<Monotonic>,
+    running: Option<RunningProbe>,
+}
+
+/// The state of the probes of one node.
+#[derive(Default)]
+pub(crate) struct DiskProbes {
+    volumes: Arc<Mutex<BTreeMap<Volume, ProbedVolume>>>,
+    report: Mutex<StallReport>,
+}
+
+impl Node {
+    pub(crate) fn disk_prober(self: &Arc<Self>) -> Worker {
+        let step: Step<(Weak<Self>, Monotonic)> = |(node, last)| {
+            async move {
+                let node = node.upgrade()?;
+                let now = node.environment().clock.monotonic();
+                let elapsed = now.since(std::mem::replace(last, now));
+                node.act_on_waits(&node.advance_probes(now, elapsed));
+                let next = NextStep::called(&node.blobs.segments().troubled());
+                Some(next.within(TICK.saturating_sub(PROBE_PAUSE_MIN)).gathering(PROBE_PAUSE_MIN))
+            }
+            .boxed()
+        };
+        let state = (Arc::downgrade(self), self.environment().clock.monotonic());
+        Worker::new("disk probe", NextStep::now(), state, step)
+    }
+
+    /// Probes every online disk now, and returns whether all respond. This call does not return if
+    /// a disk has only just begun to hang.
+    pub(crate) async fn do_disks_respond(&self) -> bool {
+        if self.disk_probes.report.lock().hung.is_some() {
+            return false;
+        }
+        let volumes: Vec<Volume> = self.disk_probes.volumes.lock().keys().copied().collect();
+        join_all(volumes.into_iter().map(|volume| self.start_probe(volume))).await;
+        true
+    }
+
+    /// Updates the waiting times, starts the probes that are due, and returns all histories.
+    fn advance_probes(&self, now: Monotonic, elapsed: Duration) -> BTreeMap<Volume, ProbeHistory> {
+        let disks = self.blobs.segments();
+        let mut waits = BTreeMap::from([(Volume::Metadata, Duration::ZERO)]);
+        waits.extend(disks.longest_waits().into_iter().map(|(id, wait)| (Volume::Data(id), wait)));
+        let (additional, mut histories) = (disks.to_probe(), BTreeMap::new());
+        self.disk_probes.volumes.lock().retain(|volume, _| waits.contains_key(volume));
+        for (volume, wait) in waits {
+            let interval = match volume {
+                // Only a failed write wakes the worker early.
+                Volume::Data(_) if elapsed < TICK => Duration::ZERO,
+                Volume::Data(disk) if additional.contains(&disk) => DISK_INTERVAL,
+                _ => DATA_DIRECTORY_INTERVAL,
+            };
+            let mut volumes = self.disk_probes.volumes.lock();
+            let probed = volumes.entry(volume).or_default();
+            let age = probed.started.map(|started| now.since(started));
+            let pending = age.filter(|_| probed.running.is_some()).unwrap_or_default();
+            probed.history.observe_wait(wait.max(pending), elapsed);
+            histories.insert(volume, probed.history);
+            drop(volumes);
+            if age.is_none_or(|age| age >= interval) {
+                drop(self.start_probe(volume));
+            }
+        }
+        histories
+    }
+
+    /// Starts a probe of `volume`, or returns the probe that is in progress.
+    fn start_probe(&self, volume: Volume) -> RunningProbe {
+        let (clock, tasks) =
+            (Arc::clone(&self.environment().clock), Arc::clone(&self.environment().tasks));
+        let mut locked = self.disk_probes.volumes.lock();
+        let probed = locked.entry(volume).or_default();
+        if let Some(running) = &probed.running {
+            return running.clone();
+        }
+        let ((done, running), started) = (oneshot::channel(), clock.monotonic());
+        probed.started = Some(started);
+        let running = probed.running.insert(running.shared()).clone();
+        drop(locked);
+        let (rows, disks) =
+            (self.coordinator.replica().rows().clone(), self.blobs.segments().clone());
+        let volumes = Arc::clone(&self.disk_probes.volumes);
+        let probe = async move {
+            match volume {
+                Volume::Metadata if has_bug("metadata-disk-unprobed") => {}
+                Volume::Metadata => probe_metadata(&rows, &tasks).await,
+                Volume::Data(disk) => disks.probe(disk).await,
+            }
+            if let Some(probed) = volumes.lock().get_mut(&volume) {
+                probed.history.record_probe(started, clock.monotonic());
+                probed.running = None;
+            }
+            drop(done);
+        };
+        self.environment().tasks.spawn("disk probe", probe.boxed()).detach();
+        running
+    }
+
+    fn act_on_waits(&self, histories: &BTreeMap<Volume, ProbeHistory>) {
+        let disks = self.blobs.segments();
+        let waited = |volume| histories.get(&volume).map_or(Duration::ZERO, |it| it.waited);
+        let online = disks.longest_waits().into_iter().map(|(disk, _)| disk);
+        disks.set_stalled(online.filter(|it| waited(Volume::Data(*it)) >= STALLED_AFTER).collect());
+
+        let fastest = disks.writable_disks().into_iter().map(|it| waited(Volume::Data(it))).min();
+        let write_wait = waited(Volume::Metadata).max(fastest.unwrap_or_default());
+        self.publish_stalls(histories, write_wait);
+        if write_wait >= HUNG_AFTER {
+            // After a stall of the whole machine, each disk gets time to return.
+            for probed in self.disk_probes.volumes.lock().values_mut() {
+                probed.history.waited = probed.history.waited.min(HUNG_AFTER);
+            }
+            return;
+        }
+        for disk in disks.to_probe() {
+            if waited(Volume::Data(disk)) >= FAILED_AFTER {
+                let seconds = FAILED_AFTER.as_secs();
+                disks.fail(disk, format!("the disk did not respond for {seconds} s"));
+            }
+        }
+    }
+}
+
+/// Writes and syncs one row. It bypasses the commit queue, whose length depends on the load.
+async fn probe_metadata(rows: &Rows, tasks: &Arc<dyn Tasks>) {
+    let (meta, mut batch) = (Arc::clone(rows.meta()), Batch::new());
+    batch.put(Family::Local, PROBE_KEY, Bytes::new());
+    let written = blocking(tasks, move || meta.write(&[batch], Durability::Synced)).await;
+    if let Some(Err(StoreError::Stopped { .. })) = written {
+        // Health learns of a stopped store from the committer, which an idle node does not use.
+        drop(rows.barrier().await);
+    }
+}

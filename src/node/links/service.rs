@@ -1,0 +1,122 @@
+//! The RPC service through which nodes test their links and report on them. It changes no state.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::{Monotonic, deadline_in, timeout_at};
+use quorate_base::types::NodeId;
+use quorate_network::net::{HandlerError, Message, PeerError, ServiceId};
+
+use crate::start::Node;
+
+/// The ID of the service.
+pub(crate) const LINK_SERVICE: ServiceId = ServiceId(21);
+
+/// The time that a peer or a disk gets to respond to a test.
+const TEST_TIMEOUT: Duration = Duration::from_secs(3);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A request. An empty message is a ping.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum LinkQuery {
+    /// Asks for the node's row of the peer matrix.
+    Row,
+    /// Asks for a [`SelfCheck`].
+    Check,
+}
+
+/// The result of a fresh test of a node's disks and links.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct SelfCheck {
+    pub(crate) do_disks_respond: bool,
+    /// The peers that are up, but did not respond.
+    pub(crate) unreachable: BTreeSet<NodeId>,
+}
+
+/// The last check and the time at which it ended.
+pub(super) type CheckCache = tokio::sync::Mutex<Option<(Monotonic, SelfCheck)>>;
+
+/// The reason why a query has no response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum QueryError {
+    #[error("the node is down")]
+    Down,
+    #[error("the node runs an earlier release")]
+    Unsupported,
+    #[error("{0}")]
+    Failed(String),
+}
+
+fn failed(error: impl std::fmt::Display) -> QueryError {
+    QueryError::Failed(error.to_string())
+}
+
+impl Node {
+    pub(crate) async fn serve_links(&self, request: Message) -> Result<Message, HandlerError> {
+        if request.body.is_empty() {
+            return Ok(request);
+        }
+        let response = match decode_message(&request.body) {
+            Ok(LinkQuery::Row) => encode_message(&self.link_row()),
+            Ok(LinkQuery::Check) => encode_message(&self.check_self().await),
+            Err(error) => return Err(HandlerError::Refused(error.to_string())),
+        };
+        response.map(Message::from).map_err(|error| HandlerError::Failed(error.to_string()))
+    }
+
+    /// Sends `query` to `node`, which may be this node.
+    pub(crate) async fn query_links<R: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        query: LinkQuery,
+    ) -> Result<R, QueryError> {
+        let request = Message::from(encode_message(&query).map_err(failed)?);
+        let response = if node == self.coordinator.context().node {
+            Box::pin(self.serve_links(request)).await.map_err(failed)?
+        } else if self.coordinator.is_live(node) {
+            let deadline = deadline_in(&*self.environment().clock, QUERY_TIMEOUT);
+            match self.coordinator.transport().call(node, LINK_SERVICE, request, deadline).await {
+                Err(PeerError::Refused { reason, .. }) if reason.contains("unknown service") => {
+                    return Err(QueryError::Unsupported);
+                }
+                response => response.map_err(failed)?,
+            }
+        } else {
+            return Err(QueryError::Down);
+        };
+        decode_message(&response.body).map_err(failed)
+    }
+
+    /// Returns whether `peer` responds. A rejection by a busy or older peer also proves the link.
+    pub(super) async fn reaches(&self, peer: NodeId) -> bool {
+        let (ping, clock) = (Message::default(), &*self.environment().clock);
+        let deadline = deadline_in(clock, TEST_TIMEOUT);
+        let response = self.coordinator.transport().call(peer, LINK_SERVICE, ping, deadline).await;
+        matches!(response, Ok(_) | Err(PeerError::Refused { .. }))
+    }
+
+    /// Tests all disks and links. Concurrent callers share one test.
+    async fn check_self(&self) -> SelfCheck {
+        let clock = &*self.environment().clock;
+        let asked = clock.monotonic();
+        let mut last = self.links.last_check.lock().await;
+        if let Some((_, check)) = last.as_ref().filter(|(ended, _)| *ended > asked) {
+            return check.clone();
+        }
+        let peers: Vec<NodeId> = self.live_peers().iter().map(|peer| peer.node).collect();
+        let ping = |peer| async move { (!self.reaches(peer).await).then_some(peer) };
+        let disks = timeout_at(clock, deadline_in(clock, TEST_TIMEOUT), self.do_disks_respond());
+        let (disks, unreachable) = join(disks, join_all(peers.into_iter().map(ping))).await;
+        let check = SelfCheck {
+            do_disks_respond: disks == Some(true),
+            unreachable: unreachable.into_iter().flatten().collect(),
+        };
+        *last = Some((clock.monotonic(), check.clone()));
+        check
+    }
+}
