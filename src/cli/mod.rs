@@ -33,6 +33,8 @@ mod identity;
 mod key;
 mod kv;
 mod layout;
+mod links;
+mod log_queue;
 mod loss;
 mod maintenance;
 mod manual;

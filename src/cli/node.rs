@@ -13,6 +13,7 @@ use quorate_topology::{PlanReport, StageRequest};
 use super::OutputFormat;
 use super::client::AdminClient;
 use super::layout::{NodeListArgs, ReplacementArgs, render_plan, report_commit};
+use super::links::{self, LinksArgs};
 use super::maintenance::{self, MaintenanceArgs};
 use super::report::Report;
 use super::stop_check::{self, StopCheckArgs};
@@ -22,6 +23,10 @@ use super::transfers::WaitArgs;
 pub(super) enum NodeCommand {
     /// List the members, and show why a member that is down has not been marked out
     List,
+    /// Show the round-trip times and the faults of the links between nodes
+    ///
+    /// Each row shows the links from one node. The JSON output always contains the whole matrix.
+    Links(LinksArgs),
     /// Add nodes that are running and waiting to join
     ///
     /// Adding several nodes with one command moves less data than adding them one at a time.
@@ -117,6 +122,7 @@ pub(super) async fn run(
         NodeCommand::Remove { nodes, confirmation } => (nodes.into_removals(), confirmation),
         NodeCommand::Replace { pair, confirmation } => (pair.into_replacement(), confirmation),
         NodeCommand::OkToStop(args) => return stop_check::run(admin, args, output).await,
+        NodeCommand::Links(args) => return links::run(admin, args, output).await,
         NodeCommand::List => return maintenance::list(admin, output).await,
         NodeCommand::Maintenance(args) => return maintenance::run(admin, args, output).await,
         NodeCommand::Rebuild { node, yes: _ } => {

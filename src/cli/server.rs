@@ -3,6 +3,7 @@
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
@@ -12,7 +13,9 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
-use quorate_base::env::{BulkThreads, Tasks, log};
+use quorate_base::env::{
+    BLOCKING_THREADS_MAX, BulkThreads, Tasks, blocking, log, mark_async_thread,
+};
 use quorate_node::config::{
     Config, ExtendedConfig, FilelessMode, GeneratedSettings, Log, LogFormat, MinioVariables,
     RootCredential, ignored_minio_variables,
@@ -23,6 +26,7 @@ use super::config::relevant_variables;
 use super::config_source::{
     ConfigSource, ResolvedConfig, local_url, shell_exports, single_data_dir,
 };
+use super::log_queue::{self, QueuedStderr};
 use super::minio::MinioFlags;
 use super::report::Report;
 use super::value_parsers;
@@ -66,15 +70,23 @@ impl ServerArgs {
 /// take a millisecond per poll, and could then delay a small request at every hop.
 const EVENT_INTERVAL: u32 = 31;
 
+/// The time for which an exiting process waits for the blocking work of each runtime.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// Runs the node on all cores until it receives a stop signal.
 pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
+    let _flush = log_queue::start().context("cannot start the log thread")?;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.max_blocking_threads(BLOCKING_THREADS_MAX).on_thread_start(mark_async_thread);
     let runtime = builder.event_interval(EVENT_INTERVAL).enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;
     // The bulk transfer threads must be dropped before the runtime. Variables are dropped in
     // reverse order, so the threads are declared after the runtime.
     let bulk = BulkThreads::start().context("cannot start the bulk transfer threads")?;
-    runtime.block_on(Box::pin(serve(args, Arc::new(bulk.beside(runtime.handle())))))
+    let result = runtime.block_on(Box::pin(serve(args, Arc::new(bulk.beside(runtime.handle())))));
+    bulk.stop(EXIT_TIMEOUT);
+    runtime.shutdown_timeout(EXIT_TIMEOUT);
+    result
 }
 
 async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report> {
@@ -123,13 +135,13 @@ async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report
         empty: empty_directory,
         beginning: initial_resources,
         ready,
-        tasks,
+        tasks: Arc::clone(&tasks),
     };
     let mut hangup = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     tokio::select! {
         biased;
         result = Box::pin(quorate_node::serve_with(options, extras)) => result?,
-        failed = startup_message.print_when_ready(is_ready) => failed.map(|never| match never {})?,
+        failed = startup_message.print_when_ready(is_ready, &tasks) => failed.map(|never| match never {})?,
         // A development node exits when its terminal closes, like any foreground process.
         Some(()) = hangup.recv(), if is_dev => {}
     }
@@ -149,10 +161,8 @@ fn start_logging(log: &Log, reloader: &Reloader) -> anyhow::Result<()> {
     let (filter, handle) = reload::Layer::new(log_filter(log));
     let filtered = tracing_subscriber::registry().with(filter);
     let output = tracing_subscriber::fmt::layer()
-        .with_writer(std::io::stderr)
-        // By default, the subscriber reports a failed log write on stderr, for example when the
-        // disk is full or a pipe has no reader. The log itself goes to stderr, so writing the
-        // report would fail too. That failure would panic and kill the task that was logging.
+        .with_writer(|| QueuedStderr)
+        // The subscriber would write its own errors directly to stderr, which can block or panic.
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal());
     match log.format {
@@ -177,15 +187,15 @@ impl StartupMessage {
     async fn print_when_ready(
         self,
         is_ready: oneshot::Receiver<()>,
+        tasks: &Arc<dyn Tasks>,
     ) -> anyhow::Result<std::convert::Infallible> {
         if is_ready.await.is_ok() {
             let s3 = local_url(self.config.s3.listen);
             match &self.root {
                 _ if self.with_secrets => {
                     let text = banner(&self.config, self.root.as_ref());
-                    std::io::stdout()
-                        .write_all(text.as_bytes())
-                        .context("cannot write to stdout")?;
+                    let print = move || std::io::stdout().write_all(text.as_bytes());
+                    blocking(tasks, print).await.transpose().context("cannot write to stdout")?;
                 }
                 Some(root) if !root.is_given => log::info!(
                     "ready: S3 is at {s3}; run 'quorate env' to print the credentials (in a \
