@@ -66,6 +66,36 @@ pub const NAMED: &[Bug] = &[
         "I9: an object is reported as absent",
     ),
     test(
+        ("metadata-disk-unprobed", "A node does not probe its metadata disk."),
+        ("hangs", "hung_disk_of_an_idle_node_is_reported_until_it_returns"),
+        "a hung disk has no finding",
+    ),
+    test(
+        ("stop-ignores-hung-disk", "The stop check counts on a member with a hung disk."),
+        ("hangs", "no_other_node_may_stop_from_the_moment_that_a_disk_hangs"),
+        "a node may stop although the quorum needs it",
+    ),
+    test(
+        ("hung-disk-takes-writes", "New extents are placed on a hung disk."),
+        ("hangs", "node_with_one_hung_data_disk_serves_from_its_other_disks"),
+        "a PUT does not finish",
+    ),
+    test(
+        ("space-measured-inline", "An async task measures the free space of a disk."),
+        ("hangs", "no_async_task_accesses_a_disk"),
+        "an async task accesses a disk",
+    ),
+    test(
+        ("gossip-hides-broken-link", "A peer that gossip shows as up counts as reachable."),
+        ("hangs", "broken_link_is_reported_with_its_direction"),
+        "a broken link has no finding",
+    ),
+    test(
+        ("stop-ignores-broken-link", "The stop check assumes that all links work."),
+        ("hangs", "node_that_bridges_a_broken_link_may_not_stop"),
+        "a node may stop although the quorum needs it",
+    ),
+    test(
         ("versioning-without-copies", "A replaced home enables versioning."),
         ("site_merge", "isolated_home_cannot_hide_a_later_write_below_a_version"),
         "an older write is current",

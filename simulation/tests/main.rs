@@ -13,6 +13,7 @@ mod determinism;
 mod disks;
 mod folders;
 mod gossip;
+mod hangs;
 mod healing;
 mod health;
 mod lifecycle;

@@ -100,6 +100,7 @@ install_tables() {
 install_awscli2() { from_conda awscli2 bin/aws awscli=2.36; }
 install_axe() { from_npm "$SDKS/axe" axe-core@4; }
 install_bubblewrap() { from_debian bwrap bubblewrap; }
+install_bindfs() { from_debian bindfs; }
 install_chromium() { [[ -n ${E2E_CHROMIUM:-} ]] || from_debian chromium; }
 install_garage() { from_conda garage bin/garage garage=2.2; }
 install_helm() { from_conda helm bin/helm kubernetes-helm=4.2.0; }
