@@ -1,5 +1,5 @@
-//! A negative control. When clocks differ by minutes, an `eventual` bucket must fail the
-//! linearizability check and a `strong` bucket must pass it.
+//! A negative control. Under network partitions and clock faults, an `eventual` bucket must fail
+//! the linearizability check and a `strong` bucket must pass it.
 //!
 //! The test confirms the documented limits of `eventual`. It also shows that the linearizability
 //! checker finds violations in histories of real processes.
@@ -39,8 +39,8 @@ impl NegativeResult {
 /// The workload of the first run.
 pub const WORKLOAD: Workload = Workload::Lww;
 
-/// The fault mix of both runs: clock faults only.
-pub const MIX: &str = "c";
+/// The fault mix of both runs. One wrong clock does not suffice, because nodes use cluster time.
+pub const MIX: &str = "clock+halves";
 
 /// Performs the `eventual` run, checks its history for linearizability, and repeats the run at
 /// level `strong`. The configuration must use [`WORKLOAD`] and [`MIX`].
