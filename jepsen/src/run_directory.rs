@@ -60,8 +60,11 @@ impl RunDirectory {
 
     fn create_in(parent: &Path) -> anyhow::Result<Arc<Self>> {
         let path = tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent)?.keep();
-        let lock = File::create(path.join(LOCK_FILE))?;
+        // The file is locked before it gets its name, or a concurrent run could remove the directory.
+        let unnamed = path.join("lock.new");
+        let lock = File::create(&unnamed)?;
         lock.try_lock().context("cannot lock the new run directory")?;
+        std::fs::rename(unnamed, path.join(LOCK_FILE))?;
         Ok(Arc::new(Self { path, preserved: AtomicBool::new(false), _lock: lock }))
     }
 
