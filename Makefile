@@ -9,7 +9,7 @@ NODES ?=
 SEEDS ?= 20
 FOR ?= 30
 WORKLOADS ?= register,cas-register,creators,counter,delete-recreate,lww,list,set,multipart,siblings,kv-register,versions,events
-MIXES ?= p,d,s,m,x,c,r,o,cp,cdp,dpr,opr,dgp,scmdp
+MIXES ?= p,d,s,m,x,c,r,o,cp,cdp,dpr,opr,dgp,scmdp,gray
 SEED ?= 1
 REPORTS ?= $(CARGO_TARGET_DIR)/partition-tests
 E2E_ARGS ?=
@@ -224,7 +224,7 @@ fuzz-guided: deps ## Fuzz the parsers with coverage guidance (FOR=30 seconds per
 fault-deps:
 	@scripts/install-deps.sh faults
 
-jepsen: programs fault-deps ## Run every Jepsen-style workload under every fault mix (WORKLOADS, MIXES, FOR=30 seconds each; 140 minutes)
+jepsen: programs fault-deps ## Run every Jepsen-style workload under every fault mix (WORKLOADS, MIXES, FOR=30 seconds each; several hours)
 	$(CARGO_TARGET_DIR)/release/quorate-jepsen matrix --workloads "$(WORKLOADS)" \
 		--mixes "$(MIXES)" --seconds $(FOR) --seed $(SEED) --binary "$(QUORATE_BIN)" \
 		--reports "$(REPORTS)"

@@ -24,6 +24,8 @@ faults() {
     command -v unshare >/dev/null && command -v nsenter >/dev/null || packages+=(util-linux)
     command -v mount >/dev/null || packages+=(mount)
     [[ -x /sbin/mkfs.ext4 ]] || command -v mkfs.ext4 >/dev/null || packages+=(e2fsprogs)
+    command -v bindfs >/dev/null || packages+=(bindfs)
+    command -v strace >/dev/null || packages+=(strace)
     compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || packages+=(libfaketime)
     ((${#packages[@]} == 0)) && return
     ((EUID == 0)) && try_install "${packages[@]}" && return

@@ -3,6 +3,7 @@
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -135,6 +136,13 @@ impl Cluster {
         self.nodes.append(&mut other.nodes);
     }
 
+    /// Starts a process with the binary and the tuning of this cluster, as node 1 of a separate set
+    /// of processes.
+    pub(crate) fn start_outsider(&self, location: NodeLocation) -> anyhow::Result<Self> {
+        let machines = Machines { places: vec![location], founders: 1, tuning: self.tuning };
+        Self::start_at(&self.binary, Arc::clone(&self.directory), machines, Arc::clone(&self.clock))
+    }
+
     /// Returns the node numbers of the last known members.
     #[must_use]
     pub fn members(&self) -> &[usize] {
@@ -191,12 +199,24 @@ impl Cluster {
     /// # Errors
     /// Returns an error if the node does not exist or the process cannot be started.
     pub fn start_node(&mut self, number: usize) -> anyhow::Result<()> {
+        let log =
+            File::options().create(true).append(true).open(self.node(number)?.location.log())?;
+        self.start_with_output(number, log.into(), &[])
+    }
+
+    /// Starts a node like [`Cluster::start_node`], with `log` as its stdout and stderr, and with
+    /// additional environment variables.
+    pub(crate) fn start_with_output(
+        &mut self,
+        number: usize,
+        log: OwnedFd,
+        variables: &[(&str, &str)],
+    ) -> anyhow::Result<()> {
         let binary = self.binary.clone();
         let node = self.node(number)?;
         if node.child.is_some() {
             return Ok(());
         }
-        let log = File::options().create(true).append(true).open(node.location.log())?;
         let (program, launcher) = match node.location.launcher.split_first() {
             Some((program, rest)) => (PathBuf::from(program), rest),
             None => (binary.clone(), &[][..]),
@@ -209,6 +229,7 @@ impl Cluster {
             .args(["server", "--config"])
             .arg(node.location.config())
             .envs(node.location.variables.iter().cloned())
+            .envs(variables.iter().copied())
             // An empty data directory means that a fault wiped it, so allow a rebuild.
             .env("QUORATE_REBUILD", "1")
             .stdin(Stdio::null())
@@ -285,6 +306,20 @@ impl Cluster {
         let node = self.node(number)?;
         let Some(child) = &node.child else { return Ok(false) };
         Ok(process_state(child.id()) == Some('T'))
+    }
+
+    /// Returns whether the process of a node has ended. The process is not reaped.
+    pub(crate) fn has_exited(&self, number: usize) -> bool {
+        self.thread_files(number, "stat").iter().all(|stat| stat.contains(") Z "))
+    }
+
+    /// Returns the contents of the file `name` in `/proc` for each thread of a node.
+    pub(crate) fn thread_files(&self, number: usize, name: &str) -> Vec<String> {
+        let child = self.nodes.get(number.wrapping_sub(1)).and_then(|node| node.child.as_ref());
+        let threads =
+            child.and_then(|child| fs::read_dir(format!("/proc/{}/task", child.id())).ok());
+        let threads = threads.into_iter().flatten().flatten();
+        threads.filter_map(|thread| fs::read_to_string(thread.path().join(name)).ok()).collect()
     }
 
     fn signal(&mut self, number: usize, signal: Signal) -> anyhow::Result<()> {

@@ -9,6 +9,7 @@
 //!    failure.
 
 mod aliases;
+mod gray;
 
 pub mod checker;
 pub mod client;

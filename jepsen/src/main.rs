@@ -51,7 +51,7 @@ enum Scenario {
     /// Measure errors and latency under a mixed load while growing a cluster from one node to three
     /// to six, replacing a killed node, and removing three nodes.
     Grow(GrowArgs),
-    /// Verify that clock faults make an eventual bucket non-linearizable while a strong bucket
+    /// Verify that partitions make an eventual bucket non-linearizable while a strong bucket
     /// stays linearizable.
     NotLinearizable(NotLinearizableArgs),
     #[command(flatten)]
@@ -109,8 +109,12 @@ struct MatrixArgs {
     /// Comma-separated fault mixes. A mix is fault names joined with `+`, or letters: s (degraded
     /// links), c (clocks), m (power and disks), d (processes), p (network partitions), r
     /// (membership changes), x (data corruption), o (members marked out), g (range splits and ring
-    /// doubling).
-    #[arg(long, value_delimiter = ',', default_value = "p,d,s,m,x,c,r,o,cp,cdp,dpr,opr,dgp,scmdp")]
+    /// doubling). The mix `gray` has all gray failures.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "p,d,s,m,x,c,r,o,cp,cdp,dpr,opr,dgp,scmdp,gray"
+    )]
     mixes: Vec<Mix>,
     #[command(flatten)]
     size: ClusterArgs,
@@ -195,7 +199,8 @@ struct RunArgs {
     /// multipart, siblings, kv-register, versions, packing, events, key-types or
     /// strong-key-types.
     workload: Workload,
-    /// Faults to inject: any of the letters scmdprxog, fault names joined with `+`, or none.
+    /// Faults to inject: any of the letters scmdprxog, fault names joined with `+`, gray (all
+    /// gray failures), or none. The run continues until every named fault has taken effect.
     mix: Mix,
     #[command(flatten)]
     size: ClusterArgs,

@@ -9,14 +9,22 @@ use quorate_base::env::{Clock, OsClock};
 
 use crate::checker::Finding;
 use crate::content::mix as scramble;
+use crate::gray::GrayFault;
 use crate::nemesis::{Kind, Mix};
 use crate::report::directory::IndexEntry;
 use crate::run::{RunConfig, RunResult, run};
-use crate::testbed::faketime_library;
+use crate::testbed::{DiskProxy, faketime_library};
 use crate::workload::Workload;
 
 #[doc(hidden)]
 pub use crate::aliases::matrix::*;
+
+/// The reasons for skipping a fault.
+const SINGLE_COPY: &str =
+    "a write acknowledged by a single node cannot survive the loss of that node's data";
+const NO_FAKETIME: &str = "clock faults require the Debian package libfaketime";
+const NO_DISK_PROXY: &str =
+    "hung and slow disks require /dev/fuse and the Debian packages bindfs and strace";
 
 /// The runs to perform.
 #[derive(Clone, Debug)]
@@ -118,14 +126,14 @@ impl Matrix {
 /// Returns the reason if the run must be skipped.
 pub fn supported_mix(workload: Workload, requested: &Mix) -> std::result::Result<Mix, String> {
     let mut mix = requested.clone();
+    if !mix.gray().is_empty() {
+        return supported_gray_mix(workload, mix);
+    }
     if workload.copies() < 2 {
         // The other membership changes are still safe.
         mix = mix.without(Kind::Lose);
         if mix.destroys() || mix.kinds().is_empty() && !requested.kinds().is_empty() {
-            return Err(
-                "a write acknowledged by a single node cannot survive the loss of that node's data"
-                    .to_owned(),
-            );
+            return Err(SINGLE_COPY.to_owned());
         }
     }
     if mix.has(Kind::Split) && workload.split_size().is_none() {
@@ -140,10 +148,28 @@ pub fn supported_mix(workload: Workload, requested: &Mix) -> std::result::Result
     }
     let rest = mix.clone().without(Kind::Clock);
     if rest.kinds().is_empty() {
-        return Err("clock faults require the Debian package libfaketime".to_owned());
+        return Err(NO_FAKETIME.to_owned());
     }
-    println!("SKIPPED in {mix}: clock faults require the Debian package libfaketime");
+    println!("SKIPPED in {mix}: {NO_FAKETIME}");
     Ok(rest)
+}
+
+fn supported_gray_mix(workload: Workload, mut mix: Mix) -> std::result::Result<Mix, String> {
+    let obstacles = [
+        (workload.copies() < 2, GrayFault::destroys as fn(GrayFault) -> bool, SINGLE_COPY),
+        (faketime_library().is_none(), GrayFault::sets_clock, NO_FAKETIME),
+        (!DiskProxy::is_available(), GrayFault::stalls_disk, NO_DISK_PROXY),
+    ];
+    for (applies, is_affected, reason) in obstacles {
+        if applies && mix.gray().iter().copied().any(is_affected) {
+            mix.remove_gray(is_affected);
+            if mix.gray().is_empty() {
+                return Err(reason.to_owned());
+            }
+            println!("SKIPPED in {mix}: {reason}");
+        }
+    }
+    Ok(mix)
 }
 
 fn index_entry(name: &str, result: &Result, stem: Option<String>) -> IndexEntry {

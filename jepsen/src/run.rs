@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use crate::checker::suite::{self, Guarantee, Requirements, worst};
 use crate::checker::{Finding, Verdict, Violation, events};
 use crate::content::BodySizes;
+use crate::gray;
 use crate::history::{History, parse};
 use crate::nemesis::{Effect, Kind, Mix, Nemesis, Schedule, summarize};
 use crate::node_location::Tuning;
@@ -42,6 +43,10 @@ const REBALANCE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Number of spare machines in runs with membership changes.
 const SPARES: usize = 2;
+
+/// Upper limit of a client's pause during gray failures. The load is light, because no request
+/// through a healthy node may be shed or time out.
+const GRAY_PAUSE: Duration = Duration::from_millis(400);
 
 /// The configuration of a run.
 #[derive(Clone, Debug)]
@@ -87,6 +92,10 @@ pub struct RunResult {
 impl RunConfig {
     fn spares(&self) -> usize {
         if self.mix.changes_members() { SPARES } else { 0 }
+    }
+
+    fn sets_clocks(&self) -> bool {
+        self.mix.has(Kind::Clock) || self.mix.gray().iter().any(|fault| fault.sets_clock())
     }
 
     fn tuning(&self) -> Tuning {
@@ -150,7 +159,7 @@ impl RunResult {
 /// read. Violations are reported in the result.
 pub async fn run(config: &RunConfig, clock: Arc<OsClock>) -> anyhow::Result<RunResult> {
     let clocks = match faketime_library() {
-        Some(library) if config.mix.has(Kind::Clock) => ClockSource::Set(library),
+        Some(library) if config.sets_clocks() => ClockSource::Set(library),
         _ => ClockSource::True,
     };
     let testbed_config = TestbedConfig {
@@ -162,7 +171,10 @@ pub async fn run(config: &RunConfig, clock: Arc<OsClock>) -> anyhow::Result<RunR
         clocks,
         split_size: config.workload.split_size().filter(|_| config.mix.has(Kind::Split)),
     };
-    let mut testbed = Testbed::build(&testbed_config, Arc::clone(&clock)).await?;
+    let mut testbed = match config.mix.gray() {
+        [] => Testbed::build(&testbed_config, Arc::clone(&clock)).await?,
+        faults => gray::build_testbed(faults, testbed_config, Arc::clone(&clock)).await?,
+    };
     let path = match (&config.history, &config.shelf) {
         (Some(path), _) => path.clone(),
         (None, Some(reports)) => reports.history(&config.stem()),
@@ -211,7 +223,7 @@ pub async fn run(config: &RunConfig, clock: Arc<OsClock>) -> anyhow::Result<RunR
 /// Returns the guarantees that a run must meet.
 fn requirements(config: &RunConfig) -> Requirements {
     let mut requirements = workload_requirements(config.workload);
-    if config.mix.has(Kind::Clock) {
+    if config.sets_clocks() {
         requirements.skew = SKEW_UNDER_CLOCK_FAULTS;
     }
     requirements
@@ -270,15 +282,8 @@ impl Runner<'_> {
             self.await_first_pack(testbed).await?;
         }
         let clients = self.start(&context);
-        let schedule = self.schedule();
-        let (own, clock) = (Arc::clone(&operator), Arc::clone(&self.clock));
-        let nemesis = Nemesis::new(testbed, &context, own, clock);
-        let nemesis_result = nemesis.run(&schedule).await?;
-        for exit in nemesis_result.fallen {
-            context.violation(exit);
-        }
-        self.notes.extend(summarize(&nemesis_result.effects));
-        self.effects = nemesis_result.effects;
+        self.effects = self.inject_faults(testbed, &context, &operator).await?;
+        self.notes.extend(summarize(&self.effects));
         let healed = self.clock.monotonic();
         if let Err(error) = self.heal(testbed, &context, &operator).await {
             context.violation(format!("a node did not recover: {error:#}"));
@@ -319,6 +324,22 @@ impl Runner<'_> {
         let stats = testbed.switch().figures();
         self.notes.push(format!("packets between nodes: {stats:?}"));
         Ok(context)
+    }
+
+    async fn inject_faults(
+        &self,
+        testbed: &mut Testbed,
+        context: &WorkloadContext,
+        operator: &Arc<Operator>,
+    ) -> anyhow::Result<Vec<Effect>> {
+        let RunConfig { mix, seed, .. } = self.config;
+        if !mix.gray().is_empty() {
+            return gray::inject(mix.gray(), testbed, context, &self.clock, *seed).await;
+        }
+        let nemesis = Nemesis::new(testbed, context, Arc::clone(operator), Arc::clone(&self.clock));
+        let result = nemesis.run_requiring(&self.schedule(), &mix.named_kinds(), *seed).await?;
+        result.fallen.into_iter().for_each(|exit| context.violation(exit));
+        Ok(result.effects)
     }
 
     /// Requires the splits and the doubling of the mix. If the faults have held them up, they must
@@ -464,12 +485,19 @@ impl Runner<'_> {
     }
 
     fn start(&self, context: &Arc<WorkloadContext>) -> Vec<oneshot::Receiver<()>> {
-        let start = |_| {
+        let is_gray = !self.config.mix.gray().is_empty();
+        let start = |client| {
+            // One client stays with the faulty node. The others avoid it, so that it cannot stall them.
+            let gateway = context.nodes().pop().filter(|_| client == 0);
             let (sender, ended) = oneshot::channel();
             let worker = context.hand(self.config.seed);
             let workload = self.config.workload;
             let work = async move {
-                workload.work(worker).await;
+                if is_gray {
+                    workload.work_through(worker, gateway, GRAY_PAUSE).await;
+                } else {
+                    workload.work(worker).await;
+                }
                 // The receiver is gone if the run was aborted.
                 let _ = sender.send(());
             };

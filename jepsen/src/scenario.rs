@@ -78,7 +78,7 @@ pub async fn kill_one(options: &Options) -> anyhow::Result<Verdict> {
     fixture.clock.sleep(third).await;
 
     fixture.load.ask(others);
-    fixture.cluster.kill(victim)?;
+    anyhow::ensure!(fixture.cluster.kill(victim)?, "node {victim} exited before it was killed");
     fixture.load.history().nemesis("kill", Some(victim));
     fixture.clock.sleep(DETECTION_TIME).await;
     fixture.load.tolerate(FailurePolicy::Nothing);
@@ -115,7 +115,8 @@ pub async fn kill_all(options: &Options) -> anyhow::Result<Verdict> {
     let clients = fixture.load.start(&TokioTasks::current(), CLIENTS, options.seed);
     fixture.clock.sleep(options.span / 2).await;
 
-    fixture.cluster.kill_all()?;
+    let nodes = fixture.cluster.members().len();
+    anyhow::ensure!(fixture.cluster.kill_all()? == nodes, "a node exited before it was killed");
     fixture.load.history().nemesis("kill all", None);
     fixture.clock.sleep(Duration::from_secs(1)).await;
     for node in 1..=NODES {

@@ -3,6 +3,12 @@
 //! The sites are cut off from each other and nodes are killed, while `east` gains a member and both
 //! sites split ranges. Afterwards, the sites must converge without losing a write or reviving a
 //! deleted object.
+//!
+//! Each site has three members, of which at most one is down at a time. After the faults,
+//! `quorate site verify` must find no difference and no change in transit within two minutes. The
+//! checkers *sites*, *agreement* and *versions* then judge reads of every key at both sites. A run
+//! passes only if a partition and a kill took effect, both sites changed a common key during one
+//! partition, an object stayed deleted, and a read was behind the other site.
 
 use std::fs::File;
 use std::io::BufWriter;

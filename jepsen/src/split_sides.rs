@@ -191,6 +191,7 @@ async fn split_and_heal(
         }
         sides.push(side_writes);
     }
+    anyhow::ensure!(testbed.switch().figures().cut > 0, "the partition dropped no packet");
     testbed.switch().heal();
     context.history().fault("split", Phase::End, None, json!({ "sides": SIDES }));
     let took = testbed.settle().await?;

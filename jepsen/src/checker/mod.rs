@@ -11,6 +11,7 @@ pub mod call;
 pub mod content;
 pub mod counter;
 pub mod events;
+pub(crate) mod gateways;
 pub mod key_types;
 pub mod last_write;
 pub mod linearizable;

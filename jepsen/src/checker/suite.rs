@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::regular::StalePolicy;
 use super::{
-    Finding, Verdict, content, counter, key_types, last_write, linearizable, listing, progress,
-    regular, set, siblings, versions,
+    Finding, Verdict, content, counter, gateways, key_types, last_write, linearizable, listing,
+    progress, regular, set, siblings, versions,
 };
 use crate::history::Entry;
 
@@ -167,6 +167,7 @@ pub fn check(entries: &[Entry], requirements: &Requirements) -> anyhow::Result<V
     if lists {
         verdicts.push(listing::check(entries, stale)?);
     }
+    verdicts.extend(gateways::check(entries)?);
     verdicts.push(progress::check(entries, requirements.progress_within)?);
     Ok(verdicts)
 }

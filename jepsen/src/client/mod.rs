@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
-use quorate_base::env::OsClock;
+use quorate_base::env::{Clock, OsClock};
 use quorate_network::client::{
     Authorization, Client as HttpClient, ClientRequest, Credentials, Endpoint, HttpResponse,
     Signer, TransportError, Trust,
@@ -53,7 +53,7 @@ impl<T> Outcome<T> {
 pub struct Client {
     http: Arc<HttpClient>,
     access_key_id: String,
-    clock: Arc<OsClock>,
+    clock: Arc<dyn Clock>,
 }
 
 impl Client {
@@ -64,6 +64,15 @@ impl Client {
     pub fn new(
         credentials: Credentials,
         clock: Arc<OsClock>,
+        timeout: Duration,
+    ) -> anyhow::Result<Self> {
+        Self::with_clock(credentials, clock, timeout)
+    }
+
+    /// Creates a client that dates its signatures with any clock.
+    pub(crate) fn with_clock(
+        credentials: Credentials,
+        clock: Arc<dyn Clock>,
         timeout: Duration,
     ) -> anyhow::Result<Self> {
         let access_key_id = credentials.access_key_id.clone();
@@ -90,7 +99,7 @@ impl Client {
     fn of(
         authorization: Authorization,
         access_key_id: String,
-        clock: Arc<OsClock>,
+        clock: Arc<dyn Clock>,
         timeout: Duration,
     ) -> anyhow::Result<Self> {
         let http = HttpClient::new(authorization, &Trust::Nobody, clock.clone(), timeout)?;

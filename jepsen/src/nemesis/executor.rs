@@ -69,7 +69,7 @@ pub struct Nemesis<'a> {
     pub(super) lost_node: Option<usize>,
     node_faults: BTreeMap<usize, NodeFaults>,
     active: BTreeMap<usize, ActiveFault>,
-    result: NemesisResult,
+    pub(super) result: NemesisResult,
 }
 
 impl<'a> Nemesis<'a> {
@@ -90,6 +90,11 @@ impl<'a> Nemesis<'a> {
     /// # Errors
     /// Returns an error if a fault cannot be injected or healed.
     pub async fn run(mut self, schedule: &Schedule) -> anyhow::Result<NemesisResult> {
+        self.run_schedule(schedule).await?;
+        Ok(self.result)
+    }
+
+    pub(super) async fn run_schedule(&mut self, schedule: &Schedule) -> anyhow::Result<()> {
         let began = self.clock.monotonic();
         for (at, index, step) in steps(schedule) {
             self.clock.sleep_until(began + at).await;
@@ -98,7 +103,7 @@ impl<'a> Nemesis<'a> {
             step_result.with_context(|| format!("cannot inject or heal fault {}", event.fault))?;
             self.restart_exited()?;
         }
-        Ok(self.result)
+        Ok(())
     }
 
     async fn run_step(&mut self, index: usize, event: &Event, step: Step) -> anyhow::Result<()> {

@@ -198,7 +198,10 @@ impl Nemesis<'_> {
         result: ChangeResult,
         effect: &mut Effect,
     ) -> anyhow::Result<()> {
-        effect.count = result.done.len() as u64;
+        // The plans that were committed only to be cancelled do not prove a cancellation.
+        let cancel = Kind::Cancel.to_string();
+        let done = result.done.iter().filter(|change| effect.name != cancel || **change == cancel);
+        effect.count = done.count() as u64;
         effect.note("done", result.done.join(", "));
         if let Some(reason) = result.error {
             effect.note("refused", reason);
@@ -207,6 +210,10 @@ impl Nemesis<'_> {
         let members = all_members(&layout);
         if let Some(lost_node) = self.lost_node {
             let stays = remaining_members(&layout).contains(&lost_node);
+            if !stays && effect.name == Kind::Lose.to_string() {
+                // A commit can take effect although its request failed.
+                effect.count = 1;
+            }
             if !members.contains(&lost_node) {
                 // Wipe the machine so that it restarts as a new node.
                 self.testbed.wipe(lost_node)?;

@@ -12,6 +12,7 @@
 //! 4. When faults overlap on a node or link, the node or link is healed when the last of them ends.
 
 mod corruption;
+mod coverage;
 mod effect;
 mod executor;
 mod fault;

@@ -2,6 +2,9 @@
 //!
 //! The nodes split ranges by themselves, because the run lowers their split size, so the nemesis
 //! only counts the new ranges. The operator doubles the ring.
+//!
+//! Both wait while a plan is in progress, and plans wait for unreachable nodes. If the faults hold
+//! them up, they must happen within two minutes afterwards, while the clients are still running.
 
 use std::sync::Arc;
 use std::time::Duration;

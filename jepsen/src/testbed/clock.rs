@@ -2,8 +2,11 @@
 //! file.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::Context;
+use futures_util::future::BoxFuture;
+use quorate_base::env::{Clock, Monotonic, OsClock, UnixMillis};
 
 /// Paths of the multi-threaded library in the Debian package `libfaketime`.
 const LIBRARIES: [&str; 3] = [
@@ -22,6 +25,26 @@ pub enum ClockSource {
     True,
     /// The nemesis controls the clocks through the library at this path.
     Set(PathBuf),
+}
+
+/// The clock of a client that shares the wrong time of a node.
+pub(super) struct SkewedClock {
+    pub clock: Arc<OsClock>,
+    pub offset_ms: i64,
+}
+
+impl Clock for SkewedClock {
+    fn monotonic(&self) -> Monotonic {
+        self.clock.monotonic()
+    }
+
+    fn wall(&self) -> UnixMillis {
+        UnixMillis(self.clock.wall().0.saturating_add_signed(self.offset_ms))
+    }
+
+    fn sleep_until(&self, deadline: Monotonic) -> BoxFuture<'static, ()> {
+        self.clock.sleep_until(deadline)
+    }
 }
 
 /// Returns the path of libfaketime if it is installed.

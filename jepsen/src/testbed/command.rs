@@ -1,5 +1,6 @@
 //! Helpers that run system commands.
 
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, ensure};
@@ -9,7 +10,7 @@ use anyhow::{Context, ensure};
 /// # Errors
 /// Returns an error if the command cannot be started or fails. The error includes the command's
 /// stderr.
-pub(super) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
+pub(crate) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
     let output = Command::new(program)
         .args(arguments)
         .stdin(Stdio::null())
@@ -32,6 +33,11 @@ pub(super) fn exists(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let system = ["/usr/sbin", "/sbin"].map(std::path::PathBuf::from);
     std::env::split_paths(&path).chain(system).any(|directory| directory.join(program).is_file())
+}
+
+/// Returns a path as an argument for [`run`].
+pub(crate) fn path_str(path: &Path) -> anyhow::Result<&str> {
+    path.to_str().with_context(|| format!("path {} is not valid UTF-8", path.display()))
 }
 
 #[cfg(test)]

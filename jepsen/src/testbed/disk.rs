@@ -8,7 +8,7 @@ use anyhow::Context;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
-use super::command::run;
+use super::command::{path_str, run};
 use super::kernel::shut_down_ext4;
 
 /// Name of the file that fills the disk.
@@ -139,8 +139,4 @@ fn remove(path: &Path) -> std::io::Result<()> {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }
-}
-
-fn path_str(path: &Path) -> anyhow::Result<&str> {
-    path.to_str().with_context(|| format!("path {} is not valid UTF-8", path.display()))
 }

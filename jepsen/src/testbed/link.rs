@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use quorate_base::env::Monotonic;
+
 use crate::content::mix;
 
 /// The quality of a link in one direction. Rates are in thousandths of all packets.
@@ -83,11 +85,38 @@ impl LinkQuality {
     }
 }
 
+/// Longest time that a packet waits in the queue of a bottleneck.
+const QUEUE_DELAY_MAX: Duration = Duration::from_millis(400);
+
+/// A link with limited bandwidth and a tail-drop queue.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Bottleneck {
+    bytes_per_second: u32,
+    /// The time at which the queue will be empty.
+    idle_at: Monotonic,
+}
+
+impl Bottleneck {
+    pub(super) const fn new(bytes_per_second: u32) -> Self {
+        Self { bytes_per_second, idle_at: Monotonic(Duration::ZERO) }
+    }
+
+    /// Queues a packet and returns its time of arrival, or `None` if the queue is full.
+    pub(super) fn admit(&mut self, now: Monotonic, bytes: usize) -> Option<Monotonic> {
+        let wait = self.idle_at.since(now);
+        if wait > QUEUE_DELAY_MAX {
+            return None;
+        }
+        self.idle_at = now + wait + Duration::from_secs(bytes as u64) / self.bytes_per_second;
+        Some(self.idle_at)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use super::{LinkQuality, LinkRng};
+    use super::{Bottleneck, LinkQuality, LinkRng, Monotonic};
 
     const PACKETS: usize = 20_000;
 
@@ -98,6 +127,17 @@ mod tests {
 
     fn share(count: usize) -> usize {
         count * 1_000 / PACKETS
+    }
+
+    #[test]
+    fn bottleneck_spaces_packets_and_drops_them_when_its_queue_is_full() {
+        let at = |millis| Monotonic(Duration::from_millis(millis));
+        let mut link = Bottleneck::new(1_000);
+
+        assert_eq!(link.admit(at(0), 300), Some(at(300)));
+        assert_eq!(link.admit(at(0), 300), Some(at(600)));
+        assert_eq!(link.admit(at(0), 300), None);
+        assert_eq!(link.admit(at(1_000), 100), Some(at(1_100)));
     }
 
     #[test]

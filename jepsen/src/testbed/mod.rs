@@ -6,9 +6,10 @@
 //! 2. Nodes are stopped before their disks are unmounted and their network namespaces are removed.
 
 mod clock;
-mod command;
+pub(crate) mod command;
 mod convergence;
 mod disk;
+mod disk_proxy;
 mod kernel;
 mod link;
 mod network;
@@ -24,10 +25,12 @@ use std::time::Duration;
 
 use anyhow::Context;
 use quorate_base::env::OsClock;
+use quorate_network::client::Credentials;
 
 pub use clock::{ClockSource, faketime_library};
 pub use convergence::await_convergence;
 pub use disk::Disk;
+pub(crate) use disk_proxy::DiskProxy;
 pub use link::LinkQuality;
 pub use switch::{PacketStats, Switch, between, clients_address};
 
@@ -65,15 +68,21 @@ pub struct TestbedConfig {
     pub split_size: Option<&'static str>,
 }
 
+/// A function that adapts the machine of a node before its first start, and returns the proxies that
+/// it mounted.
+type Equip<'a> = dyn Fn(usize, &mut NodeLocation) -> anyhow::Result<Vec<DiskProxy>> + Sync + 'a;
+
 /// A running cluster on its own network and disks.
 pub struct Testbed {
     // The fields are declared in the order in which they must be dropped.
     cluster: Cluster,
+    proxies: Vec<DiskProxy>,
     disks: Vec<Disk>,
     network: Network,
     directory: Arc<RunDirectory>,
     probe: Client,
     client: Client,
+    credentials: Credentials,
     clock: Arc<OsClock>,
 }
 
@@ -84,19 +93,21 @@ impl Testbed {
     /// Returns an error if any step fails. The run directory is preserved if the nodes had already
     /// started.
     pub async fn build(config: &TestbedConfig, clock: Arc<OsClock>) -> anyhow::Result<Self> {
-        Self::build_clusters(config, 0, clock).await
+        Self::build_equipped(config, 0, &|_, _| Ok(Vec::new()), clock).await
     }
 
     /// Builds a testbed with a second cluster of `other_nodes` nodes, unless that number is 0.
-    async fn build_clusters(
+    pub(crate) async fn build_equipped(
         config: &TestbedConfig,
         other_nodes: usize,
+        equip: &Equip<'_>,
         clock: Arc<OsClock>,
     ) -> anyhow::Result<Self> {
         let directory = RunDirectory::make()?;
         let machines = config.nodes + config.spares + other_nodes;
         let network = Network::build(machines, config.seed, Arc::clone(&clock))?;
         let mut disks = Vec::new();
+        let mut proxies = Vec::new();
         let mut locations = Vec::new();
         for node in 1..=machines {
             let home = directory.path().join(format!("node-{node}"));
@@ -110,6 +121,7 @@ impl Testbed {
             if let Some(size) = config.split_size {
                 location.variables.push(("QUORATE_INDEX__SPLIT_SIZE".to_owned(), size.to_owned()));
             }
+            proxies.extend(equip(node, &mut location)?);
             locations.push(location);
         }
         let probe = Client::nobody(Arc::clone(&clock), REQUEST_TIMEOUT)?;
@@ -125,8 +137,8 @@ impl Testbed {
         if other_nodes > 0 {
             cluster.adopt(form(others, other_nodes).await?.0);
         }
-        let client = Client::new(credentials, Arc::clone(&clock), REQUEST_TIMEOUT)?;
-        Ok(Self { cluster, disks, network, directory, probe, client, clock })
+        let client = Client::new(credentials.clone(), Arc::clone(&clock), REQUEST_TIMEOUT)?;
+        Ok(Self { cluster, proxies, disks, network, directory, probe, client, credentials, clock })
     }
 
     /// Returns the node processes.
@@ -233,6 +245,17 @@ impl Testbed {
     #[must_use]
     pub fn client(&self) -> &Client {
         &self.client
+    }
+
+    /// Returns a client whose clock is wrong by `offset_ms`.
+    pub(crate) fn skewed_client(&self, offset_ms: i64) -> anyhow::Result<Client> {
+        let clock = Arc::new(clock::SkewedClock { clock: Arc::clone(&self.clock), offset_ms });
+        Client::with_clock(self.credentials.clone(), clock, REQUEST_TIMEOUT)
+    }
+
+    /// Returns the disk proxies in the order in which they were mounted.
+    pub(crate) fn disk_proxies(&self) -> &[DiskProxy] {
+        &self.proxies
     }
 
     /// Returns the run directory.

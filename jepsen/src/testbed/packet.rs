@@ -24,6 +24,12 @@ pub(super) fn is_tcp(packet: &[u8]) -> bool {
     packet.get(9) == Some(&TCP)
 }
 
+/// Returns whether an IPv4 packet carries UDP.
+#[must_use]
+pub(super) fn is_udp(packet: &[u8]) -> bool {
+    packet.get(9) == Some(&UDP)
+}
+
 /// Flips one bit in the payload of a UDP or TCP packet and adjusts the checksum so that the
 /// receiving kernel accepts the packet. Returns `false` if the packet has no such payload.
 pub(super) fn corrupt(packet: &mut [u8], random: u64) -> bool {

@@ -23,7 +23,8 @@ impl Testbed {
         west_nodes: usize,
         clock: Arc<OsClock>,
     ) -> anyhow::Result<Self> {
-        let testbed = Self::build_clusters(config, west_nodes, clock).await?;
+        let testbed =
+            Self::build_equipped(config, west_nodes, &|_, _| Ok(Vec::new()), clock).await?;
         testbed.join_sites(config).inspect_err(|_| testbed.directory.keep())?;
         Ok(testbed)
     }

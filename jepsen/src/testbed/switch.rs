@@ -22,7 +22,7 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::{Notify, oneshot};
 
 use super::kernel::register;
-use super::link::{LinkQuality, LinkRng};
+use super::link::{Bottleneck, LinkQuality, LinkRng};
 use super::packet;
 
 /// Host number of the clients. Nodes are numbered from 1.
@@ -108,6 +108,8 @@ struct Rules {
     /// Number of active cuts on each link.
     cuts: BTreeMap<(usize, usize), usize>,
     qualities: BTreeMap<(usize, usize), LinkQuality>,
+    bottlenecks: BTreeMap<(usize, usize), Bottleneck>,
+    datagrams_to_clients: u64,
     rngs: BTreeMap<(usize, usize), LinkRng>,
     stats: BTreeMap<(usize, usize), PacketStats>,
 }
@@ -215,11 +217,24 @@ impl Switch {
         rules.qualities.retain(|link, _| !links.contains(link));
     }
 
-    /// Removes all cuts and quality settings.
+    /// Limits the bandwidth of each of these links until [`Switch::heal`]. The limit replaces the
+    /// quality of the link.
+    pub(crate) fn limit_bandwidth(&self, links: &[(usize, usize)], bytes_per_second: u32) {
+        let limits = links.iter().map(|link| (*link, Bottleneck::new(bytes_per_second)));
+        self.rules.lock().bottlenecks.extend(limits);
+    }
+
+    /// Returns the number of UDP packets that nodes have sent to the host of the clients.
+    pub(crate) fn datagrams_to_clients(&self) -> u64 {
+        self.rules.lock().datagrams_to_clients
+    }
+
+    /// Removes all cuts, quality settings and bandwidth limits.
     pub fn heal(&self) {
         let mut rules = self.rules.lock();
         rules.cuts.clear();
         rules.qualities.clear();
+        rules.bottlenecks.clear();
     }
 
     /// Returns the packet counters summed over all links.
@@ -286,6 +301,9 @@ impl Shared {
         let Some(to) = packet::addresses(packet).and_then(|(_, target)| host(target)) else {
             return;
         };
+        if to == CLIENTS && packet::is_udp(packet) {
+            self.rules.lock().datagrams_to_clients += 1;
+        }
         if from == CLIENTS || to == CLIENTS {
             self.write_to(to, packet);
             return;
@@ -297,6 +315,16 @@ impl Shared {
             stats.packets += 1;
             if is_cut {
                 stats.cut += 1;
+                return;
+            }
+            if let Some(bottleneck) = rules.bottlenecks.get_mut(&(from, to)) {
+                match bottleneck.admit(self.clock.monotonic(), packet.len()) {
+                    Some(due) => {
+                        rules.stats((from, to)).held += 1;
+                        self.delay(due, to, packet.to_vec());
+                    }
+                    None => rules.stats((from, to)).lost += 1,
+                }
                 return;
             }
             let Some(quality) = rules.qualities.get(&(from, to)).copied() else {

@@ -186,12 +186,23 @@ impl Workload {
     }
 
     /// Runs one client until the workload is stopped.
-    pub async fn work(self, mut worker: Worker) {
+    pub async fn work(self, worker: Worker) {
+        self.work_through(worker, None, PAUSE).await;
+    }
+
+    /// Runs one client that pauses for up to `pause` between steps. Each step starts at `gateway`,
+    /// or at a random target node if that is `None`.
+    pub(crate) async fn work_through(
+        self,
+        mut worker: Worker,
+        gateway: Option<usize>,
+        pause: Duration,
+    ) {
         while !worker.ground().is_stopping() {
             let nodes = worker.ground().nodes();
-            let Some(node) = worker.pick(&nodes) else {
+            let Some(node) = gateway.or_else(|| worker.pick(&nodes)) else {
                 // No node is currently a valid target.
-                worker.rest(PAUSE).await;
+                worker.rest(pause).await;
                 continue;
             };
             if self.has_write_once_objects() && worker.draw(40) == 0 {
@@ -215,7 +226,7 @@ impl Workload {
                 Self::Packing => packing::step(&mut worker, node).await,
                 Self::Versions => versions::step(&mut worker, node).await,
             }
-            worker.rest(PAUSE).await;
+            worker.rest(pause).await;
         }
     }
 
