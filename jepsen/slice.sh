@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
 # A few minutes of fault tests, for continuous integration: jepsen/slice.sh RUNNER SERVER [SEED].
-# What this machine cannot do is skipped and said to be. It is a failure if that is all that needs
-# privileges: splits, disks and clocks would never be tested then, and nobody would know.
+# Every fault is requested by name. The script fails if one of them was skipped or never took effect.
 set -uo pipefail
 
 runner=$1
@@ -13,22 +12,39 @@ held=()
 skipped=()
 broke=()
 untested=()
-# How many of those that held need privileges.
-armed=0
 told=$(mktemp)
-trap 'rm -f "$told"' EXIT
+trap 'rm -f "$told" "$told".*' EXIT
 
 # Each attempt has a seed of its own: else all would have the same few faults at the same times.
 attempt() {
-    local code line
     printf '\n--- %s, seed %d\n' "$*" "$seed"
     "$runner" "$@" --seed "$seed" --binary "$server" 2>&1 | tee "$told"
-    code=${PIPESTATUS[0]}
+    record "${PIPESTATUS[0]}" "$@"
+}
+
+# Gray failures mostly wait for the cluster to react, so each WORKLOAD:FAULTS pair gets its own cluster at the same time.
+attempt_together() {
+    local pairs=("$@") options=(--nodes 3 --clients 4) runners=() index arguments code
+    for index in "${!pairs[@]}"; do
+        "$runner" run "${pairs[index]%:*}" "${pairs[index]#*:}" "${options[@]}" \
+            --seed $((seed + index)) --binary "$server" >"$told.$index" 2>&1 &
+        runners+=($!)
+    done
+    for index in "${!pairs[@]}"; do
+        arguments="run ${pairs[index]/:/ } ${options[*]}"
+        printf '\n--- %s, seed %d\n' "$arguments" "$seed"
+        wait "${runners[index]}"
+        code=$?
+        tee "$told" <"$told.$index"
+        record "$code" "$arguments"
+    done
+}
+
+record() {
+    local code=$1 line
+    shift
     case $code in
-        0)
-            held+=("$*")
-            [[ $1 == kill-one || $1 == kill-all ]] || armed=$((armed + 1))
-            ;;
+        0) held+=("$*") ;;
         "$skipped_code") skipped+=("$*") ;;
         # With the first reason, for who sees only the end of a log.
         *) broke+=("$*, seed $seed: $(grep -E -i -m 1 'VIOLATION|^error|^NO FAULT' "$told" | cut -c 1-400)") ;;
@@ -42,18 +58,24 @@ attempt() {
 attempt kill-one --seconds 15
 attempt kill-all --seconds 15
 attempt split-sides --seconds 15
-attempt run list dgp --seconds 15
+attempt run list bridge+pause+split+double --seconds 15
 attempt run cas-register clock+pause+halves --seconds 30
-attempt run register x --seconds 20
-attempt run siblings sm --seconds 20
-attempt run kv-register dpr --seconds 30
-attempt run packing dp --seconds 20
-attempt run events dp --seconds 20
-attempt run key-types dp --seconds 15
+attempt run register bit-flips+truncate+wipe --seconds 20
+attempt run siblings loss+tcp-blackhole+power+power-all --seconds 20
+attempt run kv-register halves+ring+one-way+kill+kill-all+lose+cancel --seconds 30
+attempt run packing ring+one-way+kill-several+pause --seconds 20
+attempt run events ring+one-way+kill+pause --seconds 20
+attempt run key-types one-way+kill-several --seconds 15
+attempt_together \
+    strong-key-types:clock-step+clock-at-boot+clock-in-isolation \
+    creators:stale-disk+missing-segments+truncated-segments+full-stderr+clone+rollback \
+    list:hung-data-disk+hung-metadata-disk+slow-disk \
+    register:zone-loss+blocked-tcp+partial-partition+slow-link
 
 printf '\n%d held, %d broke, %d were skipped\n' ${#held[@]} ${#broke[@]} ${#skipped[@]}
 for one in "${broke[@]}"; do printf 'BROKE: %s\n' "$one"; done
 for one in "${skipped[@]}"; do printf 'SKIPPED: %s\n' "$one"; done
 for one in "${untested[@]}"; do printf 'UNTESTED: %s\n' "$one"; done
-((armed > 0)) || echo 'FAILED: nothing held that needs privileges: no split, disk or clock was tested'
-((${#broke[@]} == 0 && armed > 0))
+missed=$((${#skipped[@]} + ${#untested[@]}))
+((missed == 0)) || echo 'FAILED: a requested fault never occurred'
+((${#broke[@]} == 0 && missed == 0))
