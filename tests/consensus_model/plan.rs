@@ -210,6 +210,8 @@ pub(crate) struct Plan {
     pub(crate) legacy: bool,
     /// States that must be reachable, so that the plan does not pass vacuously.
     pub(crate) sometimes: Vec<ExpectedState>,
+    /// Whether node 1 coordinates the first operation, and watches for observers of its value (R13).
+    pub(crate) watched: bool,
     pub(crate) mutation: Option<Mutation>,
 }
 
@@ -230,6 +232,7 @@ impl Plan {
             wiped_after: None,
             versioned: false,
             legacy: false,
+            watched: false,
             sometimes: Vec::new(),
             mutation: None,
         }
@@ -306,6 +309,10 @@ faults! {
     ChosenByOne,
     ForgottenAdoptionDenied,
     ForgottenEffectDenied,
+    BlindWriteOverlooked,
+    OverwrittenByEarlier,
+    OverwrittenByChange,
+    ObserverOverlooked,
     OfferWithoutPromise,
     OfferIgnoresBase,
     OfferOverOlderValue,
@@ -470,6 +477,16 @@ impl Rules for FaultyRules {
 
     fn may_try_again(&self, kind: OperationKind) -> bool {
         ProductionRules.may_try_again(kind) || self.is(Mutation::ChangeTriedAgain)
+    }
+
+    fn is_bypassed(&self, latest: &Lineage, first: Ballot) -> bool {
+        ProductionRules.is_bypassed(latest, first) || self.is(Mutation::BlindWriteOverlooked)
+    }
+
+    fn is_overwritten(&self, latest: &Lineage, horizon: Ballot) -> bool {
+        let time =
+            if self.is(Mutation::OverwrittenByEarlier) { HybridTime(0) } else { horizon.time };
+        ProductionRules.is_overwritten(latest, Ballot { time, ..horizon })
     }
 
     fn judge(&self, evidence: AttemptEvidence) -> Verdict {

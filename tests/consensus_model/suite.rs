@@ -16,6 +16,7 @@ pub(crate) fn plans() -> Vec<Plan> {
     let mut plans = simple();
     plans.extend(retries());
     plans.extend(retries_with_interference());
+    plans.extend(races());
     plans.extend(purged());
     plans.extend(rebuilt());
     plans.extend(versioned_and_legacy());
@@ -193,6 +194,30 @@ fn retries_with_interference() -> Vec<Plan> {
                     swap(1, 2).reaching(0b011),
                     blind(3).at((2, 2)).after(1).reaching(0b110),
                 ],
+            )
+        },
+    ]
+}
+
+/// Returns plans in which a majority cannot tell whether a preempted write was chosen (R11 to R13).
+fn races() -> Vec<Plan> {
+    let plan = Plan::new;
+    let (rival, loser) = (blind(2).at((2, 2)), put(1).with_timeout().reaching(0b011));
+    let (watched, reader) = (blind(1).with_timeout(), read().reaching(0b101));
+    vec![
+        plan("race of put, blind put", &[loser.at((1, 2)), rival]),
+        plan("race of blind put, put", &[rival.at((1, 2)), loser.at((1, 2))]),
+        plan("race of put, create", &[loser, create(2).at((2, 2)).reaching(0b110)]),
+        plan("race of blind puts", &[watched.reaching(0b011), rival]),
+        Plan {
+            watched: true,
+            ..plan("race of watched put, blind put", &[watched.reaching(0b011), rival])
+        },
+        Plan {
+            watched: true,
+            ..plan(
+                "race of watched put, read, blind put",
+                &[watched, reader, rival.after(1).reaching(0b011)],
             )
         },
     ]
@@ -383,6 +408,10 @@ pub(crate) const MUTATIONS: &[(Mutation, &str)] = &[
     (Mutation::ChosenByOne, "create tried again, create on two nodes"),
     (Mutation::ForgottenAdoptionDenied, "blind put tried again, swap, blind put, short memory"),
     (Mutation::ForgottenEffectDenied, "create tried again, swap, short lineage"),
+    (Mutation::BlindWriteOverlooked, "blind put cut short, read, blind put"),
+    (Mutation::OverwrittenByEarlier, "race of blind puts"),
+    (Mutation::OverwrittenByChange, "race of put, create"),
+    (Mutation::ObserverOverlooked, "race of watched put, read, blind put"),
     (Mutation::OfferWithoutPromise, "create, offer"),
     (Mutation::OfferIgnoresBase, "two offers"),
     (Mutation::OfferOverOlderValue, "two offered versions"),

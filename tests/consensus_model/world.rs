@@ -8,10 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_base::causality::HybridTime;
+use quorate_base::consensus::rules::OperationKind;
 use quorate_base::consensus::{
     AcceptHistory, Accepted, Acceptor, AcceptorRequest, AcceptorResponse, Ballot, Effect, Intent,
     ObservedValue, Offer, Outcome, PartitionVoteState, Proposer, RegisterValue, Request, RetryMode,
-    Step, VoteMemory, VoterConfig, VoterConfigNumber, majority,
+    Step, VoteMemory, VoterConfig, VoterConfigNumber, labelled, majority,
 };
 use quorate_base::types::OperationId;
 use stateright::{Model, Property};
@@ -130,6 +131,8 @@ pub(crate) struct ModelState {
     /// the first of them is explored.
     touched: u8,
     replays: u8,
+    /// Whether node 1 has shown its value to another operation while the first operation ran.
+    observed: bool,
     verified: bool,
     wiped: bool,
     /// The number of the latest decided voter configuration.
@@ -198,9 +201,23 @@ impl Plan {
         Ballot { era: 1, time, node: node(name), boot: 1, serial }
     }
 
+    fn operation_id(&self, op: usize) -> OperationId {
+        let is_mislabelled = self.has_fault(Mutation::OverwrittenByChange);
+        let kind = if is_mislabelled { OperationKind::Write } else { self.ops[op].intent.kind() };
+        labelled(OperationId::from_bytes([op as u8 + 1; 16]), kind, 1)
+    }
+
+    /// Records that a node showed its value to an operation.
+    fn observe(&self, state: &mut ModelState, op: usize, name: u8) {
+        state.observed |= self.watched
+            && (name == 1 && op != 0)
+            && matches!(state.clients[0].stage, Stage::Running { .. })
+            && !self.has_fault(Mutation::ObserverOverlooked);
+    }
+
     fn begin(&self, state: &mut ModelState, op: usize, time: u64, config_number: u64) {
         let plan = self.ops[op];
-        let id = OperationId::from_bytes([op as u8 + 1; 16]);
+        let id = self.operation_id(op);
         let voters = Arc::new(Self::voter_config(config_number));
         let mut coordinator = Proposer::new(self.rules(), id, plan.intent, voters);
         let ballot = self.ballot(op, 0, time);
@@ -314,6 +331,7 @@ impl Plan {
     /// Handles one node's response to a fast read. The read may return a value that a majority
     /// holds, and otherwise falls back to a Paxos round (rule 5).
     fn read(&self, state: &mut ModelState, op: usize, from: u8) {
+        self.observe(state, op, from);
         let replica = &state.nodes[usize::from(from - 1)];
         let Stage::Running { read_responses: Some(held), attempts, pause, .. } =
             &mut state.clients[op].stage
@@ -426,6 +444,10 @@ impl Plan {
     ) {
         self.advance_offer(state, op, |offer| offer.record_response(&response));
         if let Stage::Running { coordinator, .. } = &mut state.clients[op].stage {
+            let is_promise = matches!(response, AcceptorResponse::Promised { .. });
+            if self.watched && (op, from) == (0, 1) && is_promise && !state.observed {
+                coordinator.record_unobserved(node(from));
+            }
             let step = coordinator.handle(node(from), response);
             self.execute_step(state, op, step);
         }
@@ -439,6 +461,9 @@ impl Plan {
         from: Option<usize>,
         request_message: AcceptorRequest<Content>,
     ) -> Option<AcceptorResponse<Content>> {
+        if let (Some(op), Request::Prepare { .. }) = (from, &request_message.request) {
+            self.observe(state, op, to);
+        }
         let rules = self.rules();
         let replica = &mut state.nodes[usize::from(to - 1)];
         // A node that is behind learns the decided voter configuration before it responds (rule
@@ -1000,7 +1025,7 @@ impl ModelState {
                 continue;
             }
             for (op, planned) in plan.ops.iter().enumerate() {
-                let id = OperationId::from_bytes([op as u8 + 1; 16]);
+                let id = plan.operation_id(op);
                 if let RegisterOperation::Write(content) = planned.register_operation()
                     && accepted.cell.lineage.contains(id)
                 {
@@ -1049,6 +1074,7 @@ impl Model for Plan {
             next_operation: None,
             touched: 0,
             replays: self.replays,
+            observed: false,
             verified: false,
             wiped: false,
             decided: 1,

@@ -6,6 +6,8 @@ use crate::causality::HybridTime;
 use crate::types::OperationId;
 
 use super::ballot::Ballot;
+use super::label::has_label;
+use super::rules::OperationKind;
 
 /// The operations that contributed to a value since the last blind write, which is a write that
 /// ignores the previous value.
@@ -62,6 +64,25 @@ impl Lineage {
     #[must_use]
     pub fn is_conclusive_for(&self, first: Ballot) -> bool {
         self.forgotten < first.time
+    }
+
+    /// Returns whether the value may derive from a blind write with a ballot above `first`. The
+    /// value must not be from a later bucket epoch than `first`.
+    pub(super) fn may_start_blindly_after(&self, first: Ballot) -> bool {
+        if self.forgotten > HybridTime(0) {
+            return !self.is_conclusive_for(first);
+        }
+        self.operations.first().zip(self.applied_at.first()).is_some_and(|(root, time)| {
+            *time >= first.time && !has_label(*root, OperationKind::Change, first.era)
+        })
+    }
+
+    /// Returns whether the value includes an unconditional write in the bucket epoch of `since`, at
+    /// or after its time.
+    pub(super) fn has_write_since(&self, since: Ballot) -> bool {
+        self.operations.iter().zip(&self.applied_at).any(|(operation, time)| {
+            *time >= since.time && has_label(*operation, OperationKind::Write, since.era)
+        })
     }
 
     /// Returns the operation that wrote the value.

@@ -23,6 +23,7 @@ mod backoff;
 mod ballot;
 mod cell;
 mod history;
+mod label;
 mod message;
 mod offer;
 mod operation;
@@ -36,6 +37,7 @@ pub use backoff::Backoff;
 pub use ballot::{Ballot, BallotGenerator};
 pub use cell::{Content, Lineage, RegisterValue};
 pub use history::{AcceptHistory, AttemptQuery, AttemptReport, BallotLookup, HistoryCoverage};
+pub use label::labelled;
 pub use message::{
     AcceptorRejection, AcceptorRequest, AcceptorResponse, PriorAcceptance, RejectedRequest,
     RejectionReason, Request,

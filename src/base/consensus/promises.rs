@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::causality::HybridTime;
 use crate::types::NodeId;
 
 use super::acceptor::Accepted;
@@ -10,7 +11,7 @@ use super::ballot::Ballot;
 use super::cell::RegisterValue;
 use super::history::AttemptReport;
 use super::operation::ObservedValue;
-use super::rules::{AttemptEvidence, Rules};
+use super::rules::{AttemptEvidence, Rules, Verdict};
 use super::voter_config::VoterConfig;
 
 /// The accepted value that each node reported with its promise.
@@ -54,6 +55,13 @@ fn ballot_of<V>(accepted: Option<&Accepted<V>>) -> Option<Ballot> {
     accepted.map(|accepted| accepted.ballot)
 }
 
+/// Returns a ballot from whose time onward nothing had been chosen when a majority promised
+/// `promised`. `base` is the highest ballot that this majority had accepted.
+pub(super) fn horizon(promised: Ballot, base: Option<Ballot>) -> Ballot {
+    let is_tied = base.is_some_and(|base| base.time == promised.time);
+    Ballot { time: HybridTime(promised.time.0.saturating_add(u64::from(is_tied))), ..promised }
+}
+
 /// One accept request that carried the operation's write, and the responses to it. This is the
 /// evidence for R2 and R3.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -66,6 +74,8 @@ pub(super) struct Attempt {
     /// The nodes that did not store the request. The proposer sends each request only once.
     /// Anti-entropy may still copy the value to them if another node stored it.
     pub(super) untouched: BTreeSet<NodeId>,
+    /// The node whose acceptance no longer counts, because no other operation observed it (R13).
+    pub(super) withdrawn: Option<NodeId>,
     /// Whether the request went to a superseded voter configuration. If so, evidence from the
     /// current voters proves nothing.
     pub(super) is_from_old_config: bool,
@@ -75,12 +85,17 @@ impl Attempt {
     pub(super) fn new(ballot: Ballot) -> Self {
         let empty = BTreeSet::new;
         let (accepted, denied, untouched) = (empty(), empty(), empty());
-        Self { ballot, accepted, denied, untouched, is_from_old_config: false }
+        Self { ballot, accepted, denied, untouched, withdrawn: None, is_from_old_config: false }
     }
 
     /// Creates an attempt that was sent to a superseded voter configuration.
     pub(super) fn from_old_config(ballot: Ballot) -> Self {
         Self { is_from_old_config: true, ..Self::new(ballot) }
+    }
+
+    /// Returns the nodes through which no operation has observed the attempt, or ever will.
+    fn excluded(&self) -> BTreeSet<NodeId> {
+        self.denied.iter().copied().chain(self.withdrawn).collect()
     }
 }
 
@@ -90,12 +105,14 @@ pub(super) struct Promises<V> {
     pub(super) accepted: AcceptedValues<V>,
     /// Each node's evidence about the operation's earlier attempts.
     evidence_by_node: BTreeMap<NodeId, AttemptReport>,
+    /// A node that showed its value to no other operation between the first attempt and its promise.
+    pub(super) unobserved: Option<NodeId>,
 }
 
 impl<V: Clone> Promises<V> {
     pub(super) fn none() -> Self {
         let accepted = AcceptedValues { by_node: BTreeMap::new() };
-        Self { accepted, evidence_by_node: BTreeMap::new() }
+        Self { accepted, evidence_by_node: BTreeMap::new(), unobserved: None }
     }
 
     /// Records a promise, ignoring duplicates from the same node. A promise without the requested
@@ -153,18 +170,38 @@ impl<V: Clone> Promises<V> {
         };
         let was_chosen = |round: &Ballot| {
             let mut accepted = self.nodes_where(|report| report.carried.contains(round));
-            let own_attempts = attempts.iter().filter(|attempt| attempt.ballot == *round);
-            accepted.extend(own_attempts.flat_map(|attempt| &attempt.accepted));
+            if let Some(own) = attempts.iter().find(|attempt| attempt.ballot == *round) {
+                accepted.extend(&own.accepted);
+                accepted.retain(|node| own.withdrawn != Some(*node));
+            }
             rules.was_chosen(config, &accepted)
         };
+        // A complete history also shows that no purge has erased the write.
+        let is_complete = is_conclusive && rules.are_enough(config, &complete);
+        let is_bypassed = is_complete && first.is_some_and(|it| rules.is_bypassed(lineage, it));
+        let may_be_adopted = rounds.iter().filter(|round| !is_own_round(round)).any(may_be_chosen);
         AttemptEvidence {
             in_highest: false,
             chosen: rounds.iter().any(was_chosen),
-            denied: attempts.iter().all(|attempt| rules.rule_out(config, &attempt.denied)),
-            adopted: !is_conclusive
-                || !rules.are_enough(config, &complete)
-                || rounds.iter().filter(|round| !is_own_round(round)).any(may_be_chosen),
+            denied: is_bypassed || attempts.iter().all(|it| rules.rule_out(config, &it.excluded())),
+            adopted: !is_complete || (may_be_adopted && !is_bypassed),
         }
+    }
+
+    /// Returns `attempts` without the unobserved acceptance of the first one, if that acceptance has
+    /// been replaced and the remaining evidence shows that the write had no effect (R13).
+    pub(super) fn withdraw_unobserved(
+        &self,
+        rules: &impl Rules,
+        config: &VoterConfig,
+        attempts: &[Attempt],
+        base: &ObservedValue<V>,
+    ) -> Option<Vec<Attempt>> {
+        let held = self.accepted.by_node.get(&self.unobserved?)?.as_ref()?;
+        let mut attempts = attempts.to_vec();
+        attempts.first_mut().filter(|it| it.ballot < held.ballot)?.withdrawn = self.unobserved;
+        let evidence = self.summarize_attempts(rules, config, &attempts, base);
+        (rules.judge(evidence) == Verdict::NotApplied).then_some(attempts)
     }
 
     fn nodes_where(&self, predicate: impl Fn(&AttemptReport) -> bool) -> BTreeSet<NodeId> {

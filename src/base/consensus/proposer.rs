@@ -19,7 +19,7 @@ use super::message::{
     RejectionReason, Request,
 };
 use super::operation::{Change, Decision, Intent, ObservedValue, Outcome};
-use super::promises::{Attempt, Promises};
+use super::promises::{Attempt, Promises, horizon};
 use super::rules::{AttemptEvidence, Rules, Verdict};
 use super::voter_config::VoterConfig;
 
@@ -65,6 +65,8 @@ enum Purpose {
     CommitBase,
     /// The value supersedes the operation's failed attempts, so that they can never take effect.
     Supersede,
+    /// The value includes a concurrent write that overwrites the operation's write (R12).
+    Overwrite,
 }
 
 /// The permitted uses of the base value, which depend on how many replicas hold it.
@@ -118,6 +120,8 @@ pub struct Proposer<V, C, R> {
     above: HybridTime,
     /// Whether an acceptor reported a later voter configuration.
     is_config_stale: bool,
+    /// The [`horizon`] of the first majority of promises, if the write is unconditional.
+    horizon: Option<Ballot>,
 }
 
 impl<V, C, R> Proposer<V, C, R>
@@ -143,6 +147,7 @@ where
             attempts: Vec::new(),
             above: HybridTime(0),
             is_config_stale: false,
+            horizon: None,
         }
     }
 
@@ -254,6 +259,15 @@ where
         }
     }
 
+    /// Records that `node`, whose promise is handled next, has shown its value to no other operation
+    /// since before this operation's blind write (R13).
+    #[doc(hidden)]
+    pub fn record_unobserved(&mut self, node: NodeId) {
+        if let (Phase::Preparing(round), Intent::Write(_)) = (&mut self.phase, &self.intent) {
+            round.promises.unobserved = Some(node);
+        }
+    }
+
     /// Records that the current request did not reach a voter and never will.
     pub fn unsent(&mut self, to: NodeId) -> Step<V> {
         if let Phase::Accepting(Accepting { ballot, purpose: Purpose::Apply, .. }) = &self.phase {
@@ -310,6 +324,9 @@ where
             may_return: self.rules.may_tell_mismatch(&self.voter_config, &holders),
             may_retain: self.rules.may_keep(&self.voter_config, &holders),
         };
+        if matches!(self.intent, Intent::Write(_)) {
+            self.horizon.get_or_insert(horizon(ballot, base.ballot));
+        }
         if self.attempts.is_empty() {
             return self.propose(ballot, base, support);
         }
@@ -343,14 +360,25 @@ where
             // A minority may still hold the write, and a later round could build on it. Rewrite the
             // base value at a higher ballot first.
             Verdict::NotApplied => self.send_accept(ballot, base.cell, Purpose::Supersede),
-            Verdict::Unclear => self.handle_unclear_outcome(),
+            Verdict::Unclear => self.handle_unclear_outcome(base, support),
         }
     }
 
-    /// Handles promises that leave the outcome of earlier attempts open. Waits for the remaining
-    /// voters, which may have the evidence.
-    fn handle_unclear_outcome(&mut self) -> Step<V> {
+    /// Handles promises that leave the outcome of earlier attempts open. Unless R12 or R13 makes that
+    /// outcome irrelevant, waits for the remaining voters, which may have the evidence.
+    fn handle_unclear_outcome(&mut self, base: ObservedValue<V>, support: BaseSupport) -> Step<V> {
         let Phase::Preparing(round) = &self.phase else { return Step::Wait };
+        let (ballot, rules, config) = (round.ballot, &self.rules, &self.voter_config);
+        if self.horizon.is_some_and(|horizon| rules.is_overwritten(&base.cell.lineage, horizon))
+            && !self.attempts.iter().any(|attempt| attempt.is_from_old_config)
+        {
+            return self.send_accept(ballot, base.cell, Purpose::Overwrite);
+        }
+        let withdrawn = round.promises.withdraw_unobserved(rules, config, &self.attempts, &base);
+        if let Some(attempts) = withdrawn {
+            self.attempts = attempts;
+            return self.propose(ballot, base, support);
+        }
         let promised = round.promises.accepted.nodes();
         let all: BTreeSet<NodeId> = promised.union(&round.refused).copied().collect();
         match (self.voter_config.is_everybody(&all), round.was_preempted) {
@@ -403,7 +431,7 @@ where
                 self.phase = Phase::Idle;
                 Step::Settled
             }
-            Purpose::Apply => self.end(Outcome::Applied),
+            Purpose::Apply | Purpose::Overwrite => self.end(Outcome::Applied),
         }
     }
 
@@ -412,7 +440,8 @@ where
     fn handle_late_acceptance(&mut self, from: NodeId, ballot: Ballot) -> Step<V> {
         let Some(attempt) = self.attempt_mut(ballot) else { return Step::Wait };
         attempt.accepted.insert(from);
-        let accepted = attempt.accepted.clone();
+        let mut accepted = attempt.accepted.clone();
+        accepted.retain(|node| attempt.withdrawn != Some(*node));
         match self.rules.are_enough(&self.voter_config, &accepted) {
             true => self.end(Outcome::Applied),
             false => Step::Wait,

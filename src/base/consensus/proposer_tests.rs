@@ -36,7 +36,7 @@ fn proposer(intent: Intent<u8, Create>) -> TestProposer {
 }
 
 fn accepted_value(time: u64, content: u8) -> Option<Accepted<u8>> {
-    let lineage = Lineage::of_blind(OperationId::from_bytes([9; 16]), Ballot::at(1));
+    let lineage = Lineage::of_blind(OperationId::from_bytes([9; 16]), Ballot::at(time));
     Some(Accepted {
         ballot: Ballot::at(time),
         cell: RegisterValue { content: Some(content), lineage },

@@ -2,7 +2,7 @@
 //! `tests/consensus_model/` replaces each rule with a faulty one and checks that it detects the
 //! fault. The exception is [`Rules::acknowledges_again`], which affects only liveness.
 //!
-//! Rule numbers refer to `docs/internals/paxos.md`. R1 to R9 cover retried writes, and take
+//! Rule numbers refer to `docs/internals/paxos.md`. R1 to R13 cover retried writes, and take
 //! precedence where they differ from the other rules. The protocol is based on Rystsov, "CASPaxos:
 //! Replicated State Machines without logs" (2018), and Lamport, "Paxos Made Simple" (2001).
 
@@ -256,6 +256,21 @@ pub trait Rules {
         base_ballot: Option<Ballot>,
     ) -> bool {
         base_ballot > last_attempt && config.is_majority(holders)
+    }
+
+    /// Returns whether the latest value proves that a write that it lacks was never chosen. Every
+    /// value after a chosen one derives from it, unless a blind write intervenes (R11).
+    #[doc(hidden)]
+    fn is_bypassed(&self, latest: &Lineage, first: Ballot) -> bool {
+        !latest.may_start_blindly_after(first)
+    }
+
+    /// Returns whether an unconditional write may count as applied and overwritten, once a majority
+    /// holds the latest value. No ballot from the time of `horizon` onward was chosen before the
+    /// write began, so the write can be ordered directly before such an unconditional write (R12).
+    #[doc(hidden)]
+    fn is_overwritten(&self, latest: &Lineage, horizon: Ballot) -> bool {
+        latest.has_write_since(horizon)
     }
 
     /// Determines whether an earlier attempt took effect (R3).
