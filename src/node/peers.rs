@@ -24,6 +24,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 struct PeerSnapshot {
     liveness: Liveness,
+    is_connected: bool,
     round_trip_micros: u64,
     takes_writes: bool,
     is_idle: bool,
@@ -86,6 +87,7 @@ fn take_snapshot(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
             // permanently favor one nearby peer.
             let snapshot = PeerSnapshot {
                 liveness: peer.liveness,
+                is_connected: micros.is_some(),
                 round_trip_micros: micros.unwrap_or(1_000_000) / 1_000,
                 takes_writes: published_disk_state(&peer) != DiskState::Stopped,
                 is_idle: is_idle(&peer),
@@ -113,6 +115,10 @@ impl PeerView for GossipPeerView {
 
     fn takes_writes(&self, node: NodeId) -> bool {
         self.snapshot.load().get(&node).is_none_or(|known| known.takes_writes)
+    }
+
+    fn is_connected(&self, node: NodeId) -> bool {
+        self.snapshot.load().get(&node).is_some_and(|known| known.is_connected)
     }
 
     fn is_restarting(&self, node: NodeId) -> bool {

@@ -2,7 +2,7 @@
 //! passes their responses back, and backs off between attempts. All protocol decisions are left to
 //! the proposer.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
@@ -10,11 +10,11 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Either, select};
 use futures_util::stream::StreamExt;
 
-use crate::membership::Liveness;
 use crate::tables::quorum::CallRoute;
-use crate::tables::quorum::level::{Level, ServiceLevel};
+use crate::tables::quorum::level::Level;
 use crate::tables::quorum::plan::ReplicaPlan;
-use crate::tables::replica::error::{Outcome as Certainty, ReplicationError};
+use crate::tables::quorum::response_times::RequestKind;
+use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::{ReplicaReply, ReplicaRequest, WireRowKey};
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::{Schema, TableId};
@@ -33,9 +33,7 @@ use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
 
 use super::Coordinator;
 use super::offers::{OfferUse, SentOffer};
-use super::operation::{
-    ChangeAdapter, OperationKind, PaxosOperation, PaxosReceipt, Resolution, to_row,
-};
+use super::operation::{ChangeAdapter, OperationKind, PaxosOperation};
 use super::response::{VoteResponse, VoteResult, classify_failure, decode_response};
 use super::turns::Turn;
 
@@ -91,8 +89,13 @@ pub(super) struct ProposerDriver {
     /// effect, but that value belongs to another operation and must not be returned to this client.
     pub(super) own_record: Option<Bytes>,
     pub(super) accepted: BTreeSet<NodeId>,
-    /// The replicas whose latest response was a promise or an acceptance.
-    pub(super) voting: BTreeSet<NodeId>,
+    /// The replicas whose latest response was a promise, an acceptance or a preemption, with the
+    /// sequence number of its request.
+    pub(super) voting: BTreeMap<NodeId, u32>,
+    /// The mark of the local replica's observers from before the blind write, if one was sent.
+    pub(super) observer_mark: Option<u64>,
+    /// The number of times that the replicas were asked again about an unclear outcome.
+    pub(super) inquiries: u32,
     /// The last replica that rejected a request outside the protocol, and its reason, such as a
     /// full disk. A bucket change takes precedence over other reasons.
     pub(super) objection: Option<(NodeId, Objection)>,
@@ -127,7 +130,10 @@ impl ProposerDriver {
         let (electorate, route) = (self.proposer.electorate().number(), self.route());
         let vote = ReplicaRequest::Vote { layout, electorate, row, n, begun, ask };
         async move {
-            let result = match coordinator.call_replica_by(route, to, &vote, inline).await {
+            let timer = coordinator.time_request(to, RequestKind::Write);
+            let reply = coordinator.call_replica_by(route, to, &vote, inline).await;
+            let reply = timer.stop(reply, |it| matches!(it, Ok((ReplicaReply::Voted { .. }, _))));
+            let result = match reply {
                 Ok((ReplicaReply::Voted { answer }, inline)) => {
                     decode_response(&*schema, *answer, inline).unwrap_or_else(|error| {
                         VoteResult::Unknown(FailureCause::Failed(error.to_string()))
@@ -189,6 +195,11 @@ impl ProposerDriver {
                         },
                     }
                 }
+                Step::Done(Outcome::Unknown) if self.may_inquire_again(deadline) => {
+                    // A write of another gateway can resolve the outcome (R12).
+                    *turn = None;
+                    Box::pin(self.inquire_again()).await
+                }
                 Step::Done(outcome) => return Ok(outcome),
             };
         }
@@ -225,7 +236,7 @@ impl ProposerDriver {
 
     /// Returns whether the bucket was changed or deleted, or the objecting replicas prevent a
     /// majority.
-    fn is_declined(&self) -> bool {
+    pub(super) fn is_declined(&self) -> bool {
         self.is_bucket_stale() || !self.proposer.electorate().can_do_without(&self.objectors)
     }
 
@@ -237,8 +248,12 @@ impl ProposerDriver {
     }
 
     /// Starts an attempt with a new ballot. An unconditional write skips the prepare phase, unless
-    /// this node may have missed a bucket change or a replica cannot vote.
-    fn start_attempt(&mut self, above: HybridTime, retry_mode: RetryMode) -> Step<Value> {
+    /// this node may have missed a bucket change or a replica is unlikely to vote.
+    pub(super) fn start_attempt(
+        &mut self,
+        above: HybridTime,
+        retry_mode: RetryMode,
+    ) -> Step<Value> {
         let now = self.coordinator.context.now();
         let ballot = self.coordinator.paxos_state.ballot_generator.lock().draw(
             self.operation.era,
@@ -248,8 +263,11 @@ impl ProposerDriver {
         self.last_ballot_time = ballot.time;
         match (&self.operation.wanted, retry_mode) {
             (OperationKind::Write(..), RetryMode::AsNew)
-                if self.is_registry_current() && self.can_all_vote() =>
+                if self.is_registry_current()
+                    && self.can_all_vote()
+                    && !self.has_silent_minority() =>
             {
+                self.observer_mark = Some(self.coordinator.observers.mark(&self.row.sort));
                 self.proposer.write_blind(ballot)
             }
             _ => self.proposer.prepare(ballot),
@@ -371,7 +389,9 @@ impl ProposerDriver {
     async fn back_off(&mut self, until: Monotonic, turn: &mut Option<Turn>) -> Option<Step<Value>> {
         let pause = self.coordinator.context.clock.sleep_until(until);
         let rival = self.rival.take().filter(|_| self.row.table.is_index());
-        rival.into_iter().for_each(|rival| self.coordinator.report_contention(&self.row, rival));
+        if let Some(rival) = rival {
+            self.coordinator.report_contention(&self.row, rival, self.silent_replicas().collect());
+        }
         let acquire = (rival.is_some() && turn.is_none())
             .then(|| self.coordinator.acquire_turn(&self.row, self.operation.n));
         let mut wait = Box::pin(async move {
@@ -398,6 +418,7 @@ impl ProposerDriver {
     pub(super) fn handle_response(&mut self, response: VoteResponse) -> Step<Value> {
         self.advance_offer(&response);
         self.shorten_timeout(&response);
+        self.report_unobserved(&response);
         let VoteResponse { from, request, result: reply } = response;
         let is_current = request == self.request_number;
         self.voting.remove(&from);
@@ -413,7 +434,7 @@ impl ProposerDriver {
                     }
                     AcceptorResponse::Promised { .. } | AcceptorResponse::Accepted { .. } => {
                         self.coordinator.paxos_state.record_vote(from);
-                        self.voting.insert(from);
+                        self.voting.insert(from, request);
                     }
                     _ => {}
                 }
@@ -433,6 +454,7 @@ impl ProposerDriver {
                 {
                     self.observe_bucket_epoch((from, request), seen.era);
                     self.was_preempted = true;
+                    self.voting.insert(from, request);
                     if seen.node != self.coordinator.context.node && seen.era == self.operation.era
                     {
                         self.rival = Some(seen.node);
@@ -488,105 +510,6 @@ impl ProposerDriver {
         }
         if !self.is_bucket_stale() {
             self.objection = Some((from, objection));
-        }
-    }
-
-    /// Converts the outcome into a result. The remaining replicas receive the value in the
-    /// background.
-    pub(super) fn finish(
-        mut self,
-        outcome: Outcome<Value>,
-    ) -> Result<PaxosReceipt, ReplicationError> {
-        let peers = &self.coordinator.peers;
-        let me = self.coordinator.context.node;
-        let is_down =
-            |replica: &NodeId| *replica != me && peers.liveness(*replica) == Liveness::Down;
-        let had_failures = !self.reasons.is_empty() || !self.objections.is_empty();
-        let degraded = had_failures || self.plan.owners.iter().any(is_down);
-        let served = ServiceLevel { level: Level::Strong, degraded };
-        let resolution = match outcome {
-            Outcome::Applied => {
-                probe::crash_point("Paxos round decided, response not sent");
-                Resolution::Written(self.own_record.take().ok_or(ReplicationError::Contested)?)
-            }
-            Outcome::Mismatch(seen) => Resolution::Mismatch(to_row(seen.cell.content.as_ref())),
-            Outcome::Read(seen) => Resolution::Read(to_row(seen.cell.content.as_ref())),
-            Outcome::NotBegun => return Err(self.failure(Certainty::None)),
-            Outcome::Unknown => {
-                let failure = self.failure(Certainty::Unknown);
-                self.finish_in_background();
-                return Err(failure);
-            }
-        };
-        if self.sent.is_some() {
-            self.finish_in_background();
-        }
-        Ok(PaxosReceipt { resolution, served })
-    }
-
-    fn failure(&mut self, outcome: Certainty) -> ReplicationError {
-        // An objection such as a full disk is the cause of the failure only if it prevented a
-        // majority.
-        let is_declined = self.is_declined();
-        let why = self.objection.take().filter(|_| outcome == Certainty::None && is_declined);
-        if let Some((node, objection)) = why
-            && let Some(error) = objection.into_error()
-        {
-            return error.with_node_name(|| self.coordinator.peers.name_of(node));
-        }
-        if outcome == Certainty::Unknown || is_declined {
-            self.reasons.append(&mut self.objections);
-        }
-        if self.reasons.is_empty() && outcome == Certainty::None {
-            return ReplicationError::Overtaken;
-        }
-        self.reasons.append(&mut self.coordinator.abstentions(&self.plan.owners).1);
-        let reasons = if !self.reasons.is_empty() {
-            self.reasons.render(&self.coordinator.peers.names())
-        } else if self.was_preempted {
-            "concurrent writes preempted this operation, possibly after it took effect".to_owned()
-        } else {
-            "too few replicas voted before the deadline".to_owned()
-        };
-        // An operation that lacks a majority of promises never asks a replica to accept.
-        let lacks_voters = self.voting.len() < self.plan.writes();
-        ReplicationError::Unavailable {
-            answered: if lacks_voters { self.voting.len() } else { self.accepted.len() },
-            needed: self.plan.writes(),
-            outcome,
-            reason: format!("partition {}: {reasons}", self.plan.partition.as_u32()),
-        }
-    }
-
-    /// Waits for the remaining replicas in the background. Anti-entropy repairs any replica that
-    /// missed the value.
-    fn finish_in_background(mut self) {
-        // Responses often arrive together, and then need no task.
-        while let Some(Some(response)) = self.responses.next().now_or_never() {
-            drop(self.handle_response(response));
-        }
-        let acquire = || Arc::clone(&self.coordinator.background_permits).try_acquire_owned();
-        let Some(Ok(permit)) = (!self.responses.is_empty()).then(acquire) else {
-            self.record_missed_replicas();
-            return;
-        };
-        let tasks = Arc::clone(&self.coordinator.context.tasks);
-        let late = async move {
-            while let Some(response) = self.responses.next().await {
-                drop(self.handle_response(response));
-            }
-            self.record_missed_replicas();
-            drop(permit);
-        };
-        tasks.spawn("late votes", late.boxed()).detach();
-    }
-
-    fn record_missed_replicas(&self) {
-        let has_not_accepted = |replica: &&NodeId| !self.accepted.contains(replica);
-        let missed: Vec<NodeId> =
-            self.plan.owners.iter().filter(has_not_accepted).copied().collect();
-        if !missed.is_empty() {
-            self.coordinator.record_missed(self.plan.partition, &missed);
         }
     }
 }

@@ -29,6 +29,7 @@ mod coordinator;
 mod driver;
 mod offers;
 mod operation;
+mod outcome;
 mod registry_sync;
 mod resolve;
 mod response;

@@ -17,7 +17,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt};
 
-use crate::membership::Liveness;
 use crate::membership::facts::SMALL_REQUEST_REVISION;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::votes::message::PaxosRequest;
@@ -65,9 +64,8 @@ impl ProposerDriver {
         let (coordinator, replicas) = (&self.coordinator, &self.plan.owners);
         let (me, peers) = (coordinator.context.node, &coordinator.peers);
         let is_ready = |&peer: &NodeId| {
-            peers.liveness(peer) == Liveness::Up
+            !coordinator.is_silent(peer)
                 && !peers.is_restarting(peer)
-                && peers.takes_writes(peer)
                 && peers.revision(peer) >= SMALL_REQUEST_REVISION
         };
         let has_passed = |until| until <= coordinator.context.clock.monotonic();

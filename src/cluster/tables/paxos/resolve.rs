@@ -1,7 +1,7 @@
 //! The entry point for a Paxos operation on one row. It takes the coordinator's lock for the row
 //! and starts the proposer's driver.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::tables::quorum::level::Level;
@@ -9,7 +9,7 @@ use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::replica::error::{Outcome as Certainty, ReplicationError};
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
-use quorate_base::consensus::{Proposer, VoterConfig};
+use quorate_base::consensus::{Proposer, VoterConfig, labelled};
 use quorate_base::env::{FutureSet, Monotonic, deadline_in, timeout_at};
 use quorate_base::types::{FailureCause, NodeId, OperationId, ReplicaFailures};
 
@@ -156,6 +156,7 @@ impl Coordinator {
         let electorate = VoterConfig::new(number, plan.owners.iter().copied().collect());
         let operation_id = OperationId::from_bytes(self.context.entropy.next_id());
         let intent = request.wanted.intent(&schema);
+        let operation_id = labelled(operation_id, intent.kind(), request.era);
         let proposer = Proposer::new(SafetyRules, operation_id, intent, Arc::new(electorate));
         let mut driver = ProposerDriver {
             coordinator: self.clone(),
@@ -172,7 +173,9 @@ impl Coordinator {
             sent: None,
             own_record: None,
             accepted: BTreeSet::new(),
-            voting: BTreeSet::new(),
+            voting: BTreeMap::new(),
+            observer_mark: None,
+            inquiries: 0,
             objection: None,
             objectors: BTreeSet::new(),
             objections: ReplicaFailures::default(),

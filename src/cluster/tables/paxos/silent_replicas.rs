@@ -1,19 +1,74 @@
-//! The early timeout of a Paxos request that depends on a silent replica.
+//! The progress of a Paxos operation while a replica is silent.
 //!
 //! A replica that has seen a later ballot, or that declines an offer, can vote in the next round.
 //! That round is therefore faster than waiting for a replica that may have crashed. A long wait
 //! also lets competing writes displace the evidence that R3 needs, which leaves the outcome unknown.
 //!
-//! Safety does not depend on this module, because any request may time out at any moment.
+//! If a write loses a race, the silent replica may be the only one that knows whether the write was
+//! chosen. R11 and R12 do without that knowledge if the write began with a prepare phase, so
+//! unconditional writes have one while a replica is known to be silent. R13 covers a blind write
+//! that was sent before the silence was noticed.
+//!
+//! Safety does not depend on the timing, because any request may time out at any moment.
 
-use quorate_base::consensus::{AcceptorRejection, AcceptorResponse, RejectionReason};
-use quorate_base::env::deadline_in;
+use crate::tables::replica::votes::value::Value;
+use quorate_base::consensus::{
+    AcceptorRejection, AcceptorResponse, RejectionReason, RetryMode, Step,
+};
 use quorate_base::env::mutation::has_bug;
+use quorate_base::env::{Monotonic, deadline_in};
+use quorate_base::types::NodeId;
 
 use super::driver::ProposerDriver;
 use super::response::{VoteResponse, VoteResult};
 
+/// The number of times that an operation with an unclear outcome asks the replicas again.
+const INQUIRIES_MAX: u32 = 3;
+
 impl ProposerDriver {
+    pub(super) fn silent_replicas(&self) -> impl Iterator<Item = NodeId> {
+        self.plan.owners.iter().copied().filter(|node| self.coordinator.is_silent(*node))
+    }
+
+    /// Returns whether some replicas are silent, and the others form a majority.
+    pub(super) fn has_silent_minority(&self) -> bool {
+        let spare = self.plan.owners.len().saturating_sub(self.plan.writes());
+        (1..=spare).contains(&self.silent_replicas().count())
+            && !has_bug("blind-write-despite-silence")
+    }
+
+    /// Informs the proposer if `response` is a local promise to which R13 applies.
+    pub(super) fn report_unobserved(&mut self, response: &VoteResponse) {
+        let observers = &self.coordinator.observers;
+        if (response.from, response.request) == (self.coordinator.context.node, self.request_number)
+            && response.accepted_ballot().is_some()
+            && self.observer_mark.is_some_and(|mark| !observers.any_since(&self.row.sort, mark))
+            && !has_bug("unobserved-write-stays-unknown")
+        {
+            self.proposer.record_unobserved(response.from);
+        }
+    }
+
+    /// Returns whether a replica that has not voted may still resolve the outcome of a lost race.
+    pub(super) fn may_inquire_again(&self, deadline: Monotonic) -> bool {
+        let (context, timeouts) = (&self.coordinator.context, &self.coordinator.timeouts);
+        let voters = self.voting.values().filter(|it| **it == self.request_number).count();
+        self.was_preempted
+            && self.inquiries < INQUIRIES_MAX
+            && (self.plan.writes()..self.plan.owners.len()).contains(&voters)
+            && !self.is_declined()
+            && self.newer_config.is_none()
+            && deadline_in(&*context.clock, timeouts.answer / 2) < deadline
+    }
+
+    /// Pauses, and then starts a prepare phase that collects the evidence again.
+    pub(super) async fn inquire_again(&mut self) -> Step<Value> {
+        self.inquiries += 1;
+        let pause = self.coordinator.write_timeout(&self.plan.owners) * self.inquiries;
+        self.coordinator.context.clock.sleep(pause).await;
+        self.start_attempt(self.last_ballot_time, RetryMode::Prepared)
+    }
+
     /// Limits the wait for the remaining replicas if `response` shows that another round can succeed.
     pub(super) fn shorten_timeout(&mut self, response: &VoteResponse) {
         let can_vote_again = match &response.result {
@@ -31,8 +86,8 @@ impl ProposerDriver {
         };
         let is_current = response.request == self.request_number;
         if can_vote_again && is_current && !has_bug("round-waits-for-silent-replica") {
-            let (context, timeouts) = (&self.coordinator.context, &self.coordinator.timeouts);
-            self.until = self.until.min(deadline_in(&*context.clock, timeouts.silent));
+            let timeout = self.coordinator.write_timeout(&self.plan.owners);
+            self.until = self.until.min(deadline_in(&*self.coordinator.context.clock, timeout));
         }
     }
 }

@@ -10,8 +10,8 @@
 //!
 //! # Failure handling
 //! - *A gateway crashes during its turn.* The turn expires.
-//! - *The first replica crashes, or runs an older release.* Gateways stop asking it for a while, and
-//!   compete with random backoff instead.
+//! - *The first replica crashes, or runs an older release.* Gateways ask the next replica for a while.
+//! - *Only one gateway cannot reach the first replica.* It tells its rival to skip that replica too.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -62,8 +62,13 @@ enum TurnRequest {
     Acquire { row: WireRowKey, token: u64 },
     /// Ends a turn.
     Release { token: u64 },
-    /// Reports that the receiver's round preempted the sender's round.
-    Contended { row: WireRowKey },
+    /// Reports that the receiver's round preempted the sender's round. The sender cannot get turns
+    /// from the replicas in `silent`.
+    Contended {
+        row: WireRowKey,
+        #[serde(default)]
+        silent: Vec<NodeId>,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -124,10 +129,10 @@ impl Coordinator {
 
     /// Records that a round of `rival` preempted this node's round. The rival is told as well,
     /// because the gateway that wins every race would never notice the contention.
-    pub(super) fn report_contention(&self, row: &RowKey, rival: NodeId) {
+    pub(super) fn report_contention(&self, row: &RowKey, rival: NodeId, silent: Vec<NodeId>) {
         self.mark_contended(row);
         if self.peers.liveness(rival) == Liveness::Up {
-            self.notify_turn(rival, TurnRequest::Contended { row: WireRowKey::of(row) });
+            self.notify_turn(rival, TurnRequest::Contended { row: WireRowKey::of(row), silent });
         }
     }
 
@@ -137,11 +142,11 @@ impl Coordinator {
         async move {
             let (context, state) = (&coordinator.context, &coordinator.paxos_state.turns);
             let plan = ReplicaPlan::for_row(&coordinator.layout, &row, n, Level::Strong).ok()?;
-            let replica = coordinator.first_live(plan.owners.iter())?;
             let now = context.clock.monotonic();
-            if state.failed.lock().get(&replica).is_some_and(|until| now < *until) {
-                return None;
-            }
+            let replica = plan.owners.iter().copied().find(|node| {
+                !coordinator.is_silent(*node)
+                    && state.failed.lock().get(node).is_none_or(|until| *until <= now)
+            })?;
             // The turn exists before the request, so that a cancelled request releases it too.
             let token = context.entropy.next_u64();
             let turn = Turn { coordinator: coordinator.clone(), replica, token };
@@ -200,7 +205,12 @@ impl Coordinator {
             TurnRequest::Release { token } => {
                 drop(self.paxos_state.turns.granted.lock().remove(&token))
             }
-            TurnRequest::Contended { row } => self.mark_contended(&row.key()),
+            TurnRequest::Contended { row, mut silent } => {
+                self.mark_contended(&row.key());
+                silent.retain(|node| self.is_live(*node));
+                let until = deadline_in(&*self.context.clock, FAILURE_PERIOD);
+                self.paxos_state.turns.failed.lock().extend(silent.iter().map(|it| (*it, until)));
+            }
         }
         TurnReply::Done
     }

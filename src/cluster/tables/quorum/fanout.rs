@@ -99,8 +99,8 @@ pub struct Fanout<C: Payload> {
 }
 
 impl<C: Payload> Fanout<C> {
-    /// Starts a fan-out to all replicas. A replica that does not respond within `fallback_delay` is
-    /// assigned a fallback node.
+    /// Starts a fan-out to all replicas. A replica that does not respond within `fallback_delay`, or
+    /// within the measured write timeout if that is longer, is assigned a fallback node.
     pub fn begin(
         coordinator: &QuorumCoordinator,
         plan: &ReplicaPlan,
@@ -131,8 +131,10 @@ impl<C: Payload> Fanout<C> {
             payload,
             pending: FutureSet::new(),
             tally: WriteTally::new(&plan.owners, plan.writes()),
-            fallback_deadline: (!fallbacks.is_empty())
-                .then(|| deadline_in(&*coordinator.context.clock, fallback_delay)),
+            fallback_deadline: (!fallbacks.is_empty()).then(|| {
+                let delay = fallback_delay.max(coordinator.write_timeout(&plan.owners));
+                deadline_in(&*coordinator.context.clock, delay)
+            }),
             fallbacks,
             responses: Vec::new(),
         };

@@ -16,18 +16,22 @@ mod forward;
 mod inspect;
 pub(super) mod level;
 pub(super) mod message;
+mod observers;
 pub(super) mod plan;
 mod read;
 mod read_repair;
 mod read_state;
 mod replicate;
+pub(super) mod response_times;
 mod retry;
 mod revise;
 pub(super) mod row_locks;
 mod scan;
 mod scan_conflicts;
+mod scan_fetch;
 mod scan_page;
 mod scan_query;
+mod search;
 mod serve;
 pub(super) mod tally;
 mod write;
@@ -60,6 +64,8 @@ use crate::tables::replica::node_context::NodeContext;
 use plan::PeerView;
 
 use forward::LastResponses;
+use observers::Observers;
+use response_times::ResponseTimes;
 use retry::EpochMismatchCounter;
 
 pub use fanout::{Fanout, Payload, QuorumFailure, WriteResponse};
@@ -86,11 +92,12 @@ pub(in crate::tables) enum CallRoute {
 pub struct Timeouts {
     /// The timeout for one replica's response to a read or write. The default is 10 s.
     pub answer: Duration,
-    /// The delay before a read sends a hedged request to an additional replica. The default is 100
-    /// ms.
+    /// The delay before a read sends a hedged request to an additional replica, until response
+    /// times have been measured. The default is 100 ms.
     pub hedge: Duration,
-    /// The delay before a sloppy write uses a fallback node for a replica that has not responded,
-    /// and before a preempted or declined Paxos request times out. The default is 250 ms.
+    /// The shortest delay before a sloppy write uses a fallback node for a replica that has not
+    /// responded. Until response times have been measured, it is also the timeout of a preempted or
+    /// declined Paxos request. The default is 250 ms.
     pub silent: Duration,
 }
 
@@ -144,6 +151,8 @@ pub struct CoordinatorState {
     pub(in crate::tables) hint_ledger: Arc<HintLedger>,
     /// The partitions whose replicas may have diverged.
     pub(in crate::tables) diverged: Arc<DivergedPartitions>,
+    pub(in crate::tables) observers: Observers,
+    response_times: ResponseTimes,
     /// The time of each peer's last response.
     last_responses: Arc<LastResponses>,
     epoch_mismatches: Arc<EpochMismatchCounter>,
@@ -190,6 +199,8 @@ impl QuorumCoordinator {
             background_permits: Arc::new(Semaphore::new(LATE_WRITES_MAX)),
             repair_permits: Arc::new(Semaphore::new(REPAIRS_MAX)),
             hint_ledger,
+            observers: Observers::new(),
+            response_times: ResponseTimes::default(),
             last_responses: Arc::default(),
             epoch_mismatches: Arc::default(),
         };

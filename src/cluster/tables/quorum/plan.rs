@@ -186,6 +186,12 @@ pub trait PeerView: Send + Sync {
     /// Returns whether `node` appears to be alive.
     fn liveness(&self, node: NodeId) -> Liveness;
 
+    /// Returns false if this node is known to have no connection to the node.
+    #[doc(hidden)]
+    fn is_connected(&self, _node: NodeId) -> bool {
+        true
+    }
+
     /// Returns whether the node is about to stop, or has not finished starting.
     fn is_restarting(&self, _node: NodeId) -> bool {
         false

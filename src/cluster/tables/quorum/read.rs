@@ -19,6 +19,7 @@ use super::QuorumCoordinator;
 use super::level::{Level, ServiceLevel};
 use super::plan::ReplicaPlan;
 use super::read_state::QuorumRead;
+use super::response_times::RequestKind;
 
 static READS: std::sync::LazyLock<prometheus::IntCounterVec> = std::sync::LazyLock::new(|| {
     metrics::counters(
@@ -135,7 +136,9 @@ impl QuorumCoordinator {
         let request =
             ReplicaRequest::Read { layout: plan.keepers.epoch().0, row: WireRowKey::of(row), want };
         async move {
-            let response = match coordinator.call_replica(replica, &request, Bytes::new()).await {
+            let timer = coordinator.time_request(replica, RequestKind::Read);
+            let reply = coordinator.call_replica(replica, &request, Bytes::new()).await;
+            let response = match timer.stop(reply, Result::is_ok) {
                 Ok((ReplicaReply::Row { record }, inline)) => {
                     ReadResponse::Full(RowContents { record, inline })
                 }

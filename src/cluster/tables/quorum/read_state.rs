@@ -2,6 +2,7 @@
 //! decides the result.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -24,6 +25,7 @@ use super::QuorumCoordinator;
 use super::level::{Level, ServiceLevel};
 use super::plan::ReplicaPlan;
 use super::read::{HeldBy, ReadReceipt, ReadResponse};
+use super::response_times::RequestKind;
 use super::tally::{ReadDecision, ReadTally};
 
 static HEDGES: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
@@ -45,6 +47,8 @@ pub(super) struct QuorumRead<'a> {
     unqueried: VecDeque<NodeId>,
     fetched: BTreeSet<NodeId>,
     in_flight: usize,
+    /// The replicas that had not responded when the first hedge was sent.
+    late: Vec<NodeId>,
     responded: BTreeSet<NodeId>,
     failed: BTreeSet<NodeId>,
     /// The time at which queried replicas that have not responded count as down.
@@ -65,7 +69,7 @@ impl<'a> QuorumRead<'a> {
         row: &'a RowKey,
         want: ReadDetail,
     ) -> Self {
-        let candidates = plan.candidates(coordinator.context.node, &*coordinator.peers);
+        let candidates = coordinator.ranked_candidates(plan, RequestKind::Read);
         let mut read = Self {
             coordinator,
             plan,
@@ -77,6 +81,7 @@ impl<'a> QuorumRead<'a> {
             unqueried: candidates.into(),
             fetched: BTreeSet::new(),
             in_flight: 0,
+            late: Vec::new(),
             responded: BTreeSet::new(),
             failed: BTreeSet::new(),
             unresponsive_at: coordinator.unresponsive_at(coordinator.context.clock.monotonic()),
@@ -183,6 +188,19 @@ impl<'a> QuorumRead<'a> {
         table.has_rounds() && (self.plan.level == Level::Strong || !depends_on_level)
     }
 
+    fn hedge_delay(&self) -> Duration {
+        self.coordinator.timeout_for(RequestKind::Read, &self.plan.owners)
+    }
+
+    /// Returns those of `nodes` that were queried and have not responded.
+    fn awaited(&self, nodes: &[NodeId]) -> impl Iterator<Item = NodeId> {
+        nodes.iter().copied().filter(|node| {
+            !(self.unqueried.contains(node)
+                || self.responded.contains(node)
+                || self.failed.contains(node))
+        })
+    }
+
     /// Queries the next candidate. Returns false if none is left.
     fn query_next(&mut self, want: ReadDetail) -> bool {
         let Some(replica) = self.unqueried.pop_front() else { return false };
@@ -212,7 +230,7 @@ impl<'a> QuorumRead<'a> {
         }
         let coordinator = self.coordinator;
         let clock = &*coordinator.context.clock;
-        let deadline = deadline_in(clock, coordinator.timeouts.hedge);
+        let deadline = deadline_in(clock, self.hedge_delay());
         timeout_at(clock, deadline, self.handle_next_response(ReadDetail::Digest)).await.is_some()
     }
 
@@ -226,10 +244,13 @@ impl<'a> QuorumRead<'a> {
             self.responses.next().await
         } else {
             let coordinator = self.coordinator;
-            let hedge = coordinator.context.clock.sleep(coordinator.timeouts.hedge);
+            let hedge = coordinator.context.clock.sleep(self.hedge_delay());
             match select(self.responses.next(), hedge).await {
                 Either::Left((ready, _)) => ready,
                 Either::Right(((), _)) => {
+                    if self.late.is_empty() {
+                        self.late = self.awaited(&self.plan.owners).collect();
+                    }
                     if self.query_next(want) {
                         HEDGES.inc();
                         probe::sometimes("a read is hedged");
@@ -243,6 +264,11 @@ impl<'a> QuorumRead<'a> {
             return;
         };
         self.in_flight -= 1;
+        if !self.late.contains(&replica) && self.plan.is_owner(replica) {
+            for overtaken in self.awaited(&self.late) {
+                self.coordinator.record_lag(overtaken, RequestKind::Read);
+            }
+        }
         match response {
             ReadResponse::Full(contents) => {
                 self.responded.insert(replica);

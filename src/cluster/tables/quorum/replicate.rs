@@ -17,6 +17,7 @@ use quorate_network::net::PeerError;
 use super::QuorumCoordinator;
 use super::fanout::{Payload, QuorumFailure, WriteResponse};
 use super::plan::{PeerView, ReplicaPlan};
+use super::response_times::RequestKind;
 use super::tally::WriteAnswer;
 use super::write::NewWrite;
 
@@ -104,10 +105,12 @@ impl QuorumCoordinator {
         let (layout, row, n) = (plan.keepers.epoch().0, WireRowKey::of(row), plan.n);
         let request = ReplicaRequest::Write { layout, row, n, purpose, record };
         async move {
+            let timer = coordinator.time_request(node, RequestKind::Write);
             let (answer, remark) = match coordinator.call_replica(node, &request, inline).await {
                 Ok((reply, _)) => classify_reply(reply),
                 Err(error) => classify_failure(error),
             };
+            let answer = timer.stop(answer, |answer| *answer == WriteAnswer::Durable);
             WriteResponse { node, answer, remark }
         }
         .boxed()

@@ -62,6 +62,7 @@ impl QuorumCoordinator {
         request: ReplicaRequest,
         attachment: Bytes,
     ) -> Result<(ReplicaReply, Bytes), HandlerError> {
+        let _observation = self.observers.begin(&request, self.context.node);
         Ok(match request {
             ReplicaRequest::Write { layout, row, n, purpose, record } => {
                 let row = row.key();
@@ -287,6 +288,7 @@ impl QuorumCoordinator {
         }
         let busy = |error: ReplicationError| ReplicaReply::Busy { reason: error.to_string() };
         self.wait_until_scan_trusted(&scan).await.map_err(busy)?;
+        let _observation = scan.table.has_rounds().then(|| self.observers.begin_scan());
         let scanned = self.replica.scan(locations, scan).await;
         scanned.map_err(|error| ReplicaReply::Damaged { reason: error.to_string() })
     }

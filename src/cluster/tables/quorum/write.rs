@@ -27,6 +27,7 @@ use super::forward::WriteAttempt;
 use super::level::{Level, ServiceLevel};
 use super::plan::ReplicaPlan;
 use super::replicate::{Rejection, Remark, VersionedRow, quorum_error, rebuilding_remark};
+use super::response_times::RequestKind;
 use super::tally::WriteAnswer;
 
 static WRITES: std::sync::LazyLock<prometheus::IntCounterVec> = std::sync::LazyLock::new(|| {
@@ -143,7 +144,7 @@ impl QuorumCoordinator {
     ) -> Result<WriteReceipt, ReplicationError> {
         let mut failures = ReplicaFailures::default();
         let mut last = None;
-        let mut candidates = plan.candidates(self.context.node, &*self.peers);
+        let mut candidates = self.ranked_candidates(plan, RequestKind::Write);
         if self.context.check_clock().is_err() || self.context.check_own_timestamps().is_err() {
             // This node's clock is unreliable, so try it last.
             candidates.sort_by_key(|candidate| *candidate == self.context.node);

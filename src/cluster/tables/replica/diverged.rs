@@ -10,13 +10,16 @@ use parking_lot::Mutex;
 use quorate_base::env::{Clock, Monotonic};
 use quorate_base::ring::Partition;
 
+/// The longest time for which further marks postpone the repair of a partition.
+const POSTPONEMENT_MAX: Duration = Duration::from_secs(15);
+
 /// The set of diverged partitions. Request handlers add to it, and this node's anti-entropy drains
 /// it.
 pub(crate) struct DivergedPartitions {
     clock: Arc<dyn Clock>,
-    /// The time at which each partition was last marked. The partition count bounds the size of the
-    /// map.
-    marked_at: Mutex<BTreeMap<Partition, Monotonic>>,
+    /// The times at which each partition was first and last marked. The partition count bounds the
+    /// size of the map.
+    marked_at: Mutex<BTreeMap<Partition, (Monotonic, Monotonic)>>,
 }
 
 impl DivergedPartitions {
@@ -27,17 +30,21 @@ impl DivergedPartitions {
 
     /// Marks the replicas of `partition` as possibly diverged.
     pub(crate) fn mark(&self, partition: Partition) {
-        self.marked_at.lock().insert(partition, self.clock.monotonic());
+        let now = self.clock.monotonic();
+        self.marked_at.lock().entry(partition).or_insert((now, now)).1 = now;
     }
 
     /// Removes and returns the partitions that have not been marked for `quiet`. While a backlog is
-    /// still arriving, anti-entropy would find only writes that are already in flight.
+    /// still arriving, anti-entropy would find only writes that are already in flight. A slow
+    /// replica may never stop missing writes, so the wait is limited.
     pub(crate) fn take_quiet(&self, quiet: Duration) -> Vec<Partition> {
         let now = self.clock.monotonic();
         let mut marked_at = self.marked_at.lock();
         let ready: Vec<Partition> = marked_at
             .iter()
-            .filter(|(_, at)| now.since(**at) >= quiet)
+            .filter(|(_, (first, last))| {
+                now.since(*last) >= quiet || now.since(*first) >= POSTPONEMENT_MAX
+            })
             .map(|(partition, _)| *partition)
             .collect();
         for partition in &ready {

@@ -41,7 +41,7 @@ impl ScanItem {
     }
 
     /// Returns whether both items are equal, ignoring whether the record is included.
-    fn agrees_with(&self, other: &Self) -> bool {
+    pub(crate) fn agrees_with(&self, other: &Self) -> bool {
         match (self, other) {
             (
                 Self::Row { sort, digest, tombstone, .. },
