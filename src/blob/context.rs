@@ -20,10 +20,14 @@ use super::error::BlobError;
 use super::extent::{BlobWriteParams, ErasureCoding, ExtentRecord, LOCAL_SLOT, Origin};
 use super::fetch_queue::{ExtentWriteHook, record_key};
 use super::fetch_throttle::{FetchPacer, FetchThrottle};
+use super::stragglers::Stragglers;
 
 /// Maximum number of fragments that are decoded concurrently, for this node and for its peers. Each
 /// needs about 1 MiB for each fragment of its code.
 const DECODERS_MAX: usize = 8;
+
+/// Maximum number of chunks that lanes still hold after their extents have reached the quorum.
+const LATE_CHUNKS_MAX: usize = 512;
 
 /// The dependencies and shared state of the blob components on one node.
 pub(super) struct BlobContext {
@@ -35,6 +39,8 @@ pub(super) struct BlobContext {
     pub(super) fetch_rate: Mutex<Option<ByteCount>>,
     pub(super) fetch_pacer: FetchPacer,
     pub(super) decoders: Semaphore,
+    pub(super) stragglers: Stragglers,
+    pub(super) late_chunks: Arc<Semaphore>,
     /// Queued extents whose last fetch failed, with the reason.
     pub(super) fetch_failures: Mutex<BTreeMap<ExtentId, FetchFailure>>,
     /// Extents that are being streamed to this node's disks. The segment log cannot distinguish two
@@ -75,6 +81,8 @@ impl BlobContext {
             fetch_rate: Mutex::new(fetch_rate),
             fetch_pacer: FetchPacer::default(),
             decoders: Semaphore::new(DECODERS_MAX),
+            stragglers: Stragglers::default(),
+            late_chunks: Arc::new(Semaphore::new(LATE_CHUNKS_MAX)),
             coordinator,
             segments,
             hook,

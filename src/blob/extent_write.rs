@@ -3,45 +3,68 @@
 //! to one node is called a lane.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::future::select_all;
 use tokio::sync::mpsc;
 
 use quorate_base::codec::{Crc32c, encode_format};
-use quorate_base::env::{Monotonic, deadline_in, timeout_at};
-use quorate_base::types::{Code, ExtentId, FailureCause, Medium, NodeId};
-use quorate_cluster::membership::Liveness;
+use quorate_base::consensus::majority;
+use quorate_base::env::mutation::has_bug;
+use quorate_base::env::{Monotonic, deadline_in, metrics, timeout_at};
+use quorate_base::types::{Code, ExtentId, FailureCause, NodeId};
 use quorate_cluster::tables::{Level, ReplicaPlan, ReplicationError};
-use quorate_network::net::SILENCE_POLL_INTERVAL;
 
 use super::context::BlobContext;
 use super::erasure::{StripeEncoder, Stripes, fragment_write_quorum, zone_safe_fragment_count};
 use super::error::BlobError;
 use super::extent::{BlobWriteParams, ExtentRecord, ExtentRef};
 use super::lane::{LANE_CHUNKS, Lane, LaneError, Piece, quorum_error};
+use super::placement::Placement;
+use super::stragglers::CHUNK_TIME_MAX;
 use super::wire::STALL_MAX;
 
-/// Maximum number of extent ids generated in search of an id whose replicas are all up.
-const ID_ATTEMPTS_MAX: usize = 16;
+/// The delay that a spare lane may cause, in measured write timeouts, and its upper limit.
+const GRACE_TIMEOUTS: u32 = 5;
+const GRACE_MAX: Duration = Duration::from_secs(3);
 
-/// How long to wait for the last fragment if the extent needs it to survive the loss of a zone.
-const LAST_FRAGMENT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The factor by which that delay grows if the extent must be rewritten without the lane.
+const REWRITE_GRACE_FACTOR: u32 = 4;
+
+/// The interval at which a blocked write checks whether the other lanes have run out of data.
+const LANE_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+static LEFT_BEHIND: LazyLock<prometheus::IntCounter> = LazyLock::new(|| {
+    metrics::counter(
+        "quorate_slow_replica_writes_total",
+        "Number of times that the write of an extent continued without a slow replica.",
+    )
+});
+
+/// The numbers of lanes that a write depends on.
+#[derive(Clone, Copy)]
+struct LaneCounts {
+    /// The number below which the write fails. For an erasure-coded extent, it is the number of
+    /// fragments from which the extent can be read back.
+    needed: usize,
+    /// The write quorum of the consistency level.
+    quorum: usize,
+    /// The number below which an erasure-coded extent is rewritten as a replicated extent before the
+    /// client gets a response. It is at least `quorum`.
+    wanted: usize,
+    /// The number of fastest lanes that set the pace.
+    pacing: usize,
+}
 
 /// The write of one extent to its replicas.
 pub(super) struct ExtentWrite {
     pub(super) context: Arc<BlobContext>,
     pub(super) id: ExtentId,
     plan: ReplicaPlan,
-    /// Number of seals required for the extent to count as written.
-    needed: usize,
-    /// Number of seals required for an erasure-coded extent to stay erasure-coded. With fewer
-    /// seals, it is rewritten as a replicated extent. The value is at least `needed`.
-    wanted: usize,
+    counts: LaneCounts,
     /// The stripe encoder, or `None` if the extent is replicated.
     encoder: Option<StripeEncoder>,
     pub(super) length: u64,
@@ -81,35 +104,35 @@ impl ExtentWrite {
             let placement =
                 Placement::new(context, code.fragments(), Level::Strict, params.medium)?;
             let zone_load = context.coordinator.layout()?.zone_load(placement.plan.partition, code);
-            let quorums = (
-                fragment_write_quorum(code, params.level),
-                zone_safe_fragment_count(code, params, zone_load),
-            );
+            let wanted = zone_safe_fragment_count(code, params, zone_load);
             let is_enough = placement.plan.owners.len() == code.fragments()
-                && code.fragments() - placement.down >= quorums.1;
+                && placement.usable(context) >= wanted;
+            let quorum = fragment_write_quorum(code, params.level);
+            let needed = if has_bug("coded-write-fails-with-node") { quorum } else { code.data() };
+            let pacing = code.fragments() - usize::from(params.level != Level::All);
+            let counts = LaneCounts { needed, quorum, wanted, pacing };
             Ok::<_, BlobError>(is_enough.then_some((
                 placement,
-                quorums,
+                counts,
                 Some(StripeEncoder::new(code)),
             )))
         });
-        let (Placement { id, plan, .. }, (needed, wanted), encoder) =
-            match coded.transpose()?.flatten() {
-                Some(coded) => coded,
-                None => {
-                    let placement = Placement::new(context, params.n, params.level, params.medium)?;
-                    let needed = placement.plan.writes();
-                    (placement, (needed, needed), None)
-                }
-            };
+        let (Placement { id, plan }, counts, encoder) = match coded.transpose()?.flatten() {
+            Some(coded) => coded,
+            None => {
+                let placement = Placement::new(context, params.n, params.level, params.medium)?;
+                let quorum = placement.plan.writes();
+                let pacing = quorum.max(majority(placement.plan.owners.len()));
+                (placement, LaneCounts { needed: quorum, quorum, wanted: quorum, pacing }, None)
+            }
+        };
         let fallbacks = context.live_nodes(&plan.fallbacks).into();
         let replay = plan.level.is_sloppy().then(Vec::new);
         let mut write = Self {
             context: Arc::clone(context),
             id,
             plan,
-            needed,
-            wanted,
+            counts,
             encoder,
             length: 0,
             chunks: 0,
@@ -136,13 +159,14 @@ impl ExtentWrite {
 
     fn open_lanes(&mut self) {
         let replicas = self.plan.owners.clone();
-        let alive = replicas.iter().filter(|&&replica| !is_down(&self.context, replica)).count();
+        let alive =
+            replicas.iter().filter(|&&replica| self.context.coordinator.is_live(replica)).count();
         for (position, replica) in replicas.into_iter().enumerate() {
-            if !is_down(&self.context, replica) {
+            if self.context.coordinator.is_live(replica) {
                 self.lanes.push(self.lane_to(position, replica));
             } else if let Some(lane) = self.substitute(replica) {
                 self.lanes.push(lane);
-            } else if alive >= self.needed {
+            } else if alive >= self.counts.quorum {
                 self.errors.push((replica, FailureCause::Down));
             } else {
                 self.lanes.push(self.lane_to(position, replica));
@@ -244,41 +268,83 @@ impl ExtentWrite {
                 Err(mpsc::error::TrySendError::Closed(_)) => false,
                 Err(mpsc::error::TrySendError::Full(piece)) => {
                     let until = *deadline.get_or_insert_with(|| deadline_in(&*clock, STALL_MAX));
-                    let others = healthy.len() + waiting.len();
-                    self.wait_for(&lane, piece, until, others).await
+                    let others: Vec<&Lane> = healthy.iter().chain(&waiting).collect();
+                    self.wait_for(&mut lane, piece, until, &others).await
                 }
             };
             if queued {
                 healthy.push(lane);
                 continue;
             }
-            self.errors.push((lane.node, lane.failure().into()));
+            self.record_failure(lane.node, lane.failure().into());
             waiting.extend(self.substitute(lane.replica()));
         }
         self.lanes = healthy;
-        if self.lanes.len() < self.needed {
-            return Err(quorum_error(
-                &self.context,
-                &self.plan,
-                self.needed,
-                std::mem::take(&mut self.errors),
-            ));
-        }
-        Ok(())
+        self.require_enough(self.lanes.len())
     }
 
-    /// Waits for capacity in a lane's queue, and returns whether the piece was queued. `others` is
-    /// the number of other lanes. If those lanes form a quorum, the call does not wait for an
-    /// unresponsive node.
-    async fn wait_for(&self, lane: &Lane, piece: Piece, until: Monotonic, others: usize) -> bool {
-        let clock = &*self.context.coordinator.context().clock;
-        let transport = self.context.coordinator.transport();
-        let can_spare = others >= self.needed;
+    fn record_failure(&mut self, node: NodeId, cause: FailureCause) {
+        if self.encoder.is_some() {
+            // The extent may be rewritten before the failure detector has noticed anything.
+            self.context.stragglers.avoid(node, self.context.clock().monotonic());
+        }
+        self.errors.push((node, cause));
+    }
+
+    /// Fails the write if `remaining` lanes are too few. Replicas need more space than fragments, so
+    /// a rewrite is no remedy for full disks.
+    fn require_enough(&mut self, remaining: usize) -> Result<(), BlobError> {
+        let is_full = self.errors.iter().any(|it| matches!(it.1, FailureCause::DiskFull(_)));
+        let needed = if is_full { self.counts.quorum } else { self.counts.needed };
+        if remaining >= needed {
+            return Ok(());
+        }
+        Err(quorum_error(&self.context, &self.plan, needed, std::mem::take(&mut self.errors)))
+    }
+
+    /// Returns the delay that a lane may cause before the write continues with `others` lanes.
+    fn grace(&self, others: usize) -> Duration {
+        let factor = if others < self.counts.wanted { REWRITE_GRACE_FACTOR } else { 1 };
+        let timeout = self.context.coordinator.write_timeout(&self.plan.owners);
+        GRACE_MAX.min(timeout * GRACE_TIMEOUTS * factor)
+    }
+
+    fn leave_behind(&self, node: NodeId) {
+        LEFT_BEHIND.inc();
+        self.context.stragglers.record_slow(node, self.context.clock().monotonic());
+        self.context.coordinator.record_slow_transfer(node);
+    }
+
+    /// Waits for capacity in a lane's queue, and returns whether the piece was queued. The wait
+    /// counts against the lane only while enough of the `others` have run out of data.
+    async fn wait_for(
+        &self,
+        lane: &mut Lane,
+        piece: Piece,
+        until: Monotonic,
+        others: &[&Lane],
+    ) -> bool {
+        let BlobContext { coordinator, stragglers, .. } = &*self.context;
+        let (clock, node) = (&*coordinator.context().clock, lane.node);
+        let count = |test: fn(&Lane) -> bool| {
+            others.iter().filter(|other| !other.queue.is_closed() && test(other)).count()
+        };
+        let is_known = stragglers.is_slow(node, clock.monotonic());
+        let grace = if is_known { CHUNK_TIME_MAX } else { self.grace(others.len()) };
         let mut sending = std::pin::pin!(lane.queue.send(piece));
-        while !(can_spare && transport.is_silent(lane.node)) {
-            let pause = until.min(deadline_in(clock, SILENCE_POLL_INTERVAL));
-            match timeout_at(clock, pause, &mut sending).await {
+        while count(|_| true) < self.counts.needed || !coordinator.transport().is_silent(node) {
+            let (start, taken) = (clock.monotonic(), stragglers.chunks_taken(node));
+            let pause = until.min(start + LANE_POLL_INTERVAL);
+            let sent = timeout_at(clock, pause, &mut sending).await;
+            let taken = stragglers.chunks_taken(node).wrapping_sub(taken);
+            let is_too_slow = count(|other| other.queued() == 0) >= self.counts.pacing
+                && lane.delay.add((start, clock.monotonic()), taken) > grace;
+            match sent {
                 Some(sent) => return sent.is_ok(),
+                None if is_too_slow && !has_bug("write-waits-for-slow-lane") => {
+                    self.leave_behind(node);
+                    return false;
+                }
                 None if pause == until => return false,
                 None => {}
             }
@@ -294,15 +360,14 @@ impl ExtentWrite {
     /// Waits until enough nodes have sealed the extent. The remaining lanes continue in the
     /// background.
     pub(super) async fn wait_for_seals(mut self) -> Result<WrittenExtent, BlobError> {
-        let mut outcomes: FuturesUnordered<BoxFuture<'static, LaneOutcome>> =
-            std::mem::take(&mut self.lanes).into_iter().map(lane_outcome).collect();
+        let mut lanes = std::mem::take(&mut self.lanes);
         let mut missed = self.plan.owners.clone();
         let clock = Arc::clone(&self.context.coordinator.context().clock);
         let (mut seal_count, mut until) = (0, None);
-        while seal_count < self.wanted {
+        while seal_count < self.counts.wanted {
             let next = match until {
-                Some(until) => timeout_at(&*clock, until, outcomes.next()).await.flatten(),
-                None => outcomes.next().await,
+                Some(until) => timeout_at(&*clock, until, next_outcome(&mut lanes)).await.flatten(),
+                None => next_outcome(&mut lanes).await,
             };
             let Some((replica, outcome)) = next else { break };
             match outcome {
@@ -316,48 +381,46 @@ impl ExtentWrite {
                     seal_count += 1;
                     missed.retain(|missed| *missed != replica);
                 }
-                Err(error) => self.errors.push(error),
+                Err((node, cause)) => self.record_failure(node, cause),
             }
-            if seal_count >= self.needed && seal_count < self.wanted {
-                until.get_or_insert_with(|| deadline_in(&*clock, LAST_FRAGMENT_TIMEOUT));
+            if (self.counts.needed..self.counts.wanted).contains(&seal_count) {
+                let is_last = seal_count >= self.counts.pacing;
+                let wait = if is_last { self.grace(seal_count) } else { STALL_MAX };
+                until = Some(deadline_in(&*clock, wait));
             }
         }
-        if seal_count < self.needed {
-            return Err(quorum_error(
-                &self.context,
-                &self.plan,
-                self.needed,
-                std::mem::take(&mut self.errors),
-            ));
+        self.require_enough(seal_count)?;
+        let is_complete = seal_count >= self.counts.wanted;
+        if !is_complete {
+            lanes.iter().for_each(|lane| self.leave_behind(lane.node));
         }
-        let written =
-            WrittenExtent { extent: self.extent(), is_complete: seal_count >= self.wanted };
-        self.finish_in_background(outcomes, missed);
+        let written = WrittenExtent { extent: self.extent(), is_complete };
+        self.finish_in_background(lanes, missed);
         Ok(written)
     }
 
     /// Collects the results of the remaining lanes in the background, and schedules repair for the
-    /// replicas that missed the extent. Each lane owns its chunks, uses bounded memory and ends
-    /// without further input.
-    fn finish_in_background(
-        mut self,
-        mut outcomes: FuturesUnordered<BoxFuture<'static, LaneOutcome>>,
-        mut missed: Vec<NodeId>,
-    ) {
+    /// replicas that missed the extent. The lanes are cancelled if this node already holds too
+    /// many late chunks.
+    fn finish_in_background(mut self, mut lanes: Vec<Lane>, mut missed: Vec<NodeId>) {
         self.is_sealing = false;
         let (context, partition) = (Arc::clone(&self.context), self.plan.partition);
-        if outcomes.is_empty() {
+        let chunks =
+            u32::try_from(lanes.iter().map(Lane::queued).sum::<usize>()).unwrap_or(u32::MAX);
+        let acquire = || Arc::clone(&context.late_chunks).try_acquire_many_owned(chunks);
+        let Some(Ok(permit)) = (!lanes.is_empty()).then(acquire) else {
             context.coordinator.record_missed(partition, &missed);
             return;
-        }
+        };
         let tasks = Arc::clone(&context.coordinator.context().tasks);
         let rest = async move {
-            while let Some((replica, outcome)) = outcomes.next().await {
+            while let Some((replica, outcome)) = next_outcome(&mut lanes).await {
                 if outcome.is_ok() {
                     missed.retain(|missed| *missed != replica);
                 }
             }
             context.coordinator.record_missed(partition, &missed);
+            drop(permit);
         };
         tasks.spawn("late extent lanes", rest.boxed()).detach();
     }
@@ -370,59 +433,18 @@ pub(super) struct WrittenExtent {
     pub(super) is_complete: bool,
 }
 
-/// A new extent id and its replicas.
-pub(super) struct Placement {
-    pub(super) id: ExtentId,
-    pub(super) plan: ReplicaPlan,
-    /// Number of replicas that appear to be down or restarting.
-    down: usize,
-}
-
-impl Placement {
-    /// Generates an id whose `n` replicas all appear to be up or, failing that, the id with the
-    /// fewest replicas down.
-    pub(super) fn new(
-        context: &BlobContext,
-        n: usize,
-        level: Level,
-        medium: Medium,
-    ) -> Result<Self, BlobError> {
-        let entropy = &context.coordinator.context().entropy;
-        let mut best: Option<Self> = None;
-        for _ in 0..ID_ATTEMPTS_MAX {
-            let id = medium.extent_id(entropy.next_id());
-            let plan = context.plan_at(id.as_bytes(), n, level)?;
-            // An erasure-coded write cannot continue if several of its nodes stop.
-            let is_absent =
-                |node| is_down(context, node) || context.coordinator.peers().is_restarting(node);
-            let down = plan.owners.iter().filter(|node| is_absent(**node)).count();
-            if best.as_ref().is_none_or(|best| down < best.down) {
-                best = Some(Self { id, plan, down });
-            }
-            if down == 0 {
-                break;
-            }
-        }
-        best.ok_or_else(|| BlobError::Full("no replica set could be selected".into()))
-    }
-}
-
 /// The result of a lane, with the replica that the lane wrote to or substituted for. An error
 /// includes the node that failed, which may be a fallback node.
 type LaneOutcome = (NodeId, Result<(), (NodeId, FailureCause)>);
 
-/// Returns a future for the result of a lane after all its pieces have been queued.
-fn lane_outcome(lane: Lane) -> BoxFuture<'static, LaneOutcome> {
-    async move {
-        let replica = lane.replica();
-        let ended = || Err(LaneError::Failed("the transfer ended without a result".into()));
-        let result = lane.outcome.await.unwrap_or_else(|_| ended());
-        (replica, result.map_err(|error| (lane.node, error.into())))
+/// Waits until one of `lanes` ends, and removes it. Returns `None` if there are no lanes.
+async fn next_outcome(lanes: &mut Vec<Lane>) -> Option<LaneOutcome> {
+    if lanes.is_empty() {
+        return None;
     }
-    .boxed()
-}
-
-fn is_down(context: &BlobContext, replica: NodeId) -> bool {
-    replica != context.local_node()
-        && context.coordinator.peers().liveness(replica) == Liveness::Down
+    let outcomes: Vec<_> = lanes.iter_mut().map(|lane| &mut lane.outcome).collect();
+    let (result, index, _) = select_all(outcomes).await;
+    let lane = lanes.remove(index);
+    let ended = |_| Err(LaneError::Failed("the transfer ended without a result".into()));
+    Some((lane.replica(), result.unwrap_or_else(ended).map_err(|error| (lane.node, error.into()))))
 }

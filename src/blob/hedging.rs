@@ -8,6 +8,8 @@
 //! - *All disks are busy.* Hedges would add to the load. The delay grows, and the budget limits
 //!   them to one for every [`HEDGE_COST`] reads.
 //! - *A whole node is slow.* It loses several races in a row, and is then asked last for a while.
+//! - *A peer delivers every chunk slowly, but within the delay.* Downloads move to a peer that was
+//!   much faster, or whose pace is unknown.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,8 +17,10 @@ use std::time::Duration;
 use quorate_base::env::Monotonic;
 use quorate_base::types::NodeId;
 
+use super::stragglers::{CHUNK_TIME_MAX, STRAGGLER_PERIOD};
+
 /// The shortest hedge delay. A hard disk with a short queue answers within it.
-const DELAY_MIN: Duration = Duration::from_millis(50);
+pub(super) const DELAY_MIN: Duration = Duration::from_millis(50);
 const DELAY_MAX: Duration = Duration::from_millis(300);
 
 /// The changes of the delay after a slower and after a faster response. They balance when the delay
@@ -40,11 +44,18 @@ pub(super) struct HedgePolicy {
     budget: u32,
     /// Each node's number of consecutive lost races, and the time of the last one.
     losses: BTreeMap<NodeId, (u32, Monotonic)>,
+    /// Each peer's latest mean wait per chunk, and the time of that measurement.
+    paces: BTreeMap<NodeId, (Duration, Monotonic)>,
 }
 
 impl Default for HedgePolicy {
     fn default() -> Self {
-        Self { delay: DELAY_MIN, budget: BUDGET_MAX, losses: BTreeMap::new() }
+        Self {
+            delay: DELAY_MIN,
+            budget: BUDGET_MAX,
+            losses: BTreeMap::new(),
+            paces: BTreeMap::new(),
+        }
     }
 }
 
@@ -86,6 +97,20 @@ impl HedgePolicy {
     pub(super) fn record_loss(&mut self, node: NodeId, now: Monotonic) {
         let losses = self.losses.get(&node).map_or(0, |(losses, _)| *losses);
         self.losses.insert(node, (losses.saturating_add(1), now));
+    }
+
+    /// Records the mean wait for several consecutive chunks from `peer`.
+    pub(super) fn record_pace(&mut self, peer: NodeId, pace: Duration, now: Monotonic) {
+        self.paces.insert(peer, (pace, now));
+    }
+
+    /// Returns whether `peer` is slow, and one of `rivals` may be at least twice as fast.
+    pub(super) fn is_outpaced(&self, peer: NodeId, rivals: &[NodeId], now: Monotonic) -> bool {
+        let pace = |node: &NodeId| {
+            let recent = self.paces.get(node).filter(|it| now.since(it.1) < STRAGGLER_PERIOD);
+            recent.map_or(Duration::ZERO, |it| it.0)
+        };
+        pace(&peer) > CHUNK_TIME_MAX && rivals.iter().any(|rival| pace(rival) * 2 < pace(&peer))
     }
 
     /// Returns whether `node` should be asked after the other replicas.

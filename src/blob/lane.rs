@@ -1,11 +1,14 @@
 //! Write lanes. A lane consists of a bounded queue and a task. It streams one extent to one node:
-//! first the chunks, and then the seal that commits them.
+//! first the chunks, and then the seal that commits them. Dropping a lane cancels the transfer
+//! and frees its chunks, even if the node hangs.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::{Either, select};
 use tokio::sync::{mpsc, oneshot};
 
 use quorate_base::codec::{Crc32c, decode_message, encode_message};
@@ -17,6 +20,7 @@ use quorate_store::StoreError;
 use super::context::{BlobContext, WriteGuard};
 use super::error::BlobError;
 use super::extent::LOCAL_SLOT;
+use super::stragglers::LaneDelay;
 use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, PieceHeader, STALL_MAX};
 
 /// How long to wait for a replica's error reply after it has stopped accepting data.
@@ -96,7 +100,10 @@ pub(super) struct Lane {
     pub(super) fragment: u8,
     pub(super) queue: mpsc::Sender<Piece>,
     pub(super) outcome: oneshot::Receiver<Result<(), LaneError>>,
+    pub(super) delay: LaneDelay,
 }
+
+type OutcomeSender = oneshot::Sender<Result<(), LaneError>>;
 
 impl Lane {
     /// Opens a lane to `node`.
@@ -109,19 +116,26 @@ impl Lane {
     ) -> Self {
         let depth = if fragment == 0 { LANE_CHUNKS } else { FRAGMENT_CHUNKS };
         let (queue, pieces) = mpsc::channel(depth);
-        let (outcome_sender, outcome) = oneshot::channel();
+        let (mut outcome_sender, outcome) = oneshot::channel();
         let task_context = Arc::clone(context);
         let task = async move {
             let result = if node == task_context.local_node() {
-                local_lane(&task_context, extent, pieces).await
+                local_lane(&task_context, extent, pieces, &mut outcome_sender).await
             } else {
-                remote_lane(&task_context, node, extent, pieces).await
+                let transfer = Box::pin(remote_lane(&task_context, node, extent, pieces));
+                unless_dropped(&mut outcome_sender, transfer).await
             };
             // The send fails if the writer was dropped. The lane ends in either case.
             drop(outcome_sender.send(result));
         };
         context.coordinator.context().tasks.spawn_bulk("extent lane", task.boxed()).detach();
-        Self { node, hinted_for, fragment, queue, outcome }
+        let delay = LaneDelay::new(context.clock().monotonic());
+        Self { node, hinted_for, fragment, queue, outcome, delay }
+    }
+
+    /// Returns the number of pieces that the lane's task has not taken yet.
+    pub(super) fn queued(&self) -> usize {
+        self.queue.max_capacity() - self.queue.capacity()
     }
 
     /// Returns the replica that this lane writes to or substitutes for.
@@ -135,6 +149,17 @@ impl Lane {
             Ok(Err(error)) => error,
             Ok(Ok(())) | Err(_) => LaneError::Failed("the transfer stalled or was aborted".into()),
         }
+    }
+}
+
+/// Runs `work` until it finishes or the lane is dropped.
+async fn unless_dropped<E: Into<LaneError>>(
+    outcome: &mut OutcomeSender,
+    work: impl Future<Output = Result<(), E>>,
+) -> Result<(), LaneError> {
+    match select(pin!(work), pin!(outcome.closed())).await {
+        Either::Left((result, _)) => result.map_err(Into::into),
+        Either::Right(_) => Err(LaneError::Failed("the writer aborted the extent".into())),
     }
 }
 
@@ -161,13 +186,16 @@ async fn local_lane(
     context: &BlobContext,
     extent: ExtentId,
     mut pieces: mpsc::Receiver<Piece>,
+    outcome: &mut OutcomeSender,
 ) -> Result<(), LaneError> {
     let _write_guard = exclude_other_writers(context, extent).await?;
     let result = async {
         while let Some(piece) = pieces.recv().await {
             match piece {
                 Piece::Chunk { number, crc, payload } => {
-                    context.segments.append(extent, LOCAL_SLOT, number, crc, payload).await?;
+                    let append = context.segments.append(extent, LOCAL_SLOT, number, crc, payload);
+                    unless_dropped(outcome, append).await?;
+                    context.stragglers.count_chunk(context.local_node());
                 }
                 Piece::Seal { chunks, record } => {
                     return Ok(context.segments.seal(extent, LOCAL_SLOT, chunks, record).await?);
@@ -210,7 +238,7 @@ async fn remote_lane(
         let sent = stream.sender.send_both(header.encode(), payload);
         let until = deadline_in(&*site.clock, STALL_MAX * 2);
         match timeout_at(&*site.clock, until, sent).await {
-            Some(Ok(())) => {}
+            Some(Ok(())) => context.stragglers.count_chunk(node),
             Some(Err(error)) => {
                 // Before a node stops reading, it sends the reason, such as a full disk.
                 let until = deadline_in(&*site.clock, ERROR_REPLY_TIMEOUT);

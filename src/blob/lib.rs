@@ -17,7 +17,8 @@
 //! - *A replica crashes during the write of an extent.* Its lane (the stream of chunks to that
 //!   replica) fails. The writer continues while W lanes remain, and the object record is committed
 //!   only after W seals.
-//! - *A replica hangs.* Its lane's queue fills up, and the lane is abandoned after [`STALL_MAX`].
+//! - *A replica is slow or hangs.* Its lane's queue fills up. The lane is abandoned soon if a
+//!   majority can continue without it, and otherwise after [`STALL_MAX`].
 //! - *The gateway crashes during the write.* The stream ends without a seal, and the replicas
 //!   discard the chunks, which were never indexed.
 //! - *The client sends a wrong digest.* The writer is dropped before the last seal, and nothing is
@@ -61,6 +62,7 @@ mod hedging;
 mod lane;
 mod media_mover;
 mod peer_query;
+mod placement;
 mod probe;
 mod read_ahead;
 mod read_cache;
@@ -75,6 +77,7 @@ mod service;
 mod sink;
 mod small_body;
 mod space_guard;
+mod stragglers;
 mod stranded;
 mod wire;
 mod writer;

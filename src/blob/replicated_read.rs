@@ -9,11 +9,13 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Clock, Monotonic, deadline_in, log, metrics, timeout_at};
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
 use quorate_cluster::membership::Liveness;
@@ -30,6 +32,9 @@ use super::wire::STALL_MAX;
 
 /// Number of times that every source is asked for a chunk before a read fails.
 const READ_ROUNDS: usize = 2;
+
+/// Number of chunks over which the pace of a peer is measured. It spans two disk reads.
+const PACE_CHUNKS: u32 = 8;
 
 static HEDGES: LazyLock<IntCounterVec> = LazyLock::new(|| {
     metrics::counters(
@@ -95,6 +100,10 @@ pub(super) struct ReplicatedRead<'a> {
     /// The nodes to ask, in order: the replicas, and then fallback nodes and former replicas. A
     /// node that fails or is overtaken moves to the end.
     sources: Vec<NodeId>,
+    /// The live replicas other than this node.
+    rivals: Vec<NodeId>,
+    /// The number of chunks in the current measurement of the pace, and the total wait for them.
+    waited: (u32, Duration),
 }
 
 impl<'a> ReplicatedRead<'a> {
@@ -110,13 +119,18 @@ impl<'a> ReplicatedRead<'a> {
             (context.plan(&placed.routing, n)?, &*context.coordinator.context().clock);
         let is_offline = context.segments.is_out(placed.extent.id, LOCAL_SLOT);
         let (mut sources, now) = (plan.nearest_first(me, peers), clock.monotonic());
+        let mut rivals = context.live_nodes(&sources);
+        rivals.retain(|node| *node != me);
         sources.sort_by_cached_key(|&node| {
             let is_down = node != me && peers.liveness(node) == Liveness::Down;
-            (node == me && is_offline, is_down, policy.lock().avoids(node, now))
+            let is_straggler = node != me && context.stragglers.avoids(node, now);
+            let policy = policy.lock();
+            let is_slow = policy.avoids(node, now) || policy.is_outpaced(node, &rivals, now);
+            (node == me && is_offline, is_down, is_slow || is_straggler)
         });
         sources.extend(context.secondary_sources(&plan, n));
         policy.lock().count_read();
-        Ok(Self { source, clock, policy, plan, sources })
+        Ok(Self { source, clock, policy, plan, sources, rivals, waited: (0, Duration::ZERO) })
     }
 
     /// Sends `range` of the extent to `sink`. Returns false if the sink stops accepting chunks.
@@ -129,13 +143,37 @@ impl<'a> ReplicatedRead<'a> {
         let (mut progress, mut current) = (ReadProgress::new(extent, range), None);
         while progress.next().is_some() {
             let (stream, chunk) = self.next_chunk(current.take(), &progress, sink).await?;
-            current = Some(stream);
+            let leaves = matches!(sink, Sink::Client(_))
+                && self.is_outpaced(stream.node)
+                && progress.chunks().len() > PACE_CHUNKS as usize;
+            if leaves {
+                self.demote(stream.node);
+            } else {
+                current = Some(stream);
+            }
             let forwarded = progress.forward(chunk, sink).await;
             if !forwarded.map_err(|reason| BlobError::Unreadable { extent: extent.id, reason })? {
                 return Ok(false);
             }
         }
         Ok(true)
+    }
+
+    /// Ends a complete measurement of the pace of `node`, and returns whether to try another peer.
+    fn is_outpaced(&mut self, node: NodeId) -> bool {
+        if self.waited.0 < PACE_CHUNKS
+            || !self.rivals.contains(&node)
+            || has_bug("download-stays-with-slow-peer")
+        {
+            return false;
+        }
+        let (chunks, wait) = std::mem::take(&mut self.waited);
+        let (mut policy, now) = (self.policy.lock(), self.clock.monotonic());
+        policy.record_pace(node, wait / chunks, now);
+        let is_outpaced = policy.is_outpaced(node, &self.rivals, now);
+        // A download leaves each peer at most once.
+        self.rivals.retain(|rival| !is_outpaced || *rival != node);
+        is_outpaced
     }
 
     /// Returns the next chunk, and the stream that delivered it.
@@ -165,6 +203,15 @@ impl<'a> ReplicatedRead<'a> {
                     if is_first || race.pending.len() > 1 || race.was_denied {
                         self.record_winner(&race, stream.node);
                     }
+                    self.waited = match race.pending.first() {
+                        Some(first)
+                            if !is_first && first.node == stream.node && race.failed.is_empty() =>
+                        {
+                            let wait = self.clock.monotonic().since(first.started);
+                            (self.waited.0 + 1, self.waited.1 + wait)
+                        }
+                        _ => (0, Duration::ZERO),
+                    };
                     return Ok((stream, chunk));
                 }
                 Some(Some((Err(error), ReplicaStream { node, .. }))) => {

@@ -27,8 +27,8 @@ use quorate_network::net::Message;
 use super::context::BlobContext;
 use super::error::BlobError;
 use super::extent::{BlobWriteParams, CHUNK_BYTES, ExtentRecord, ExtentRef, LOCAL_SLOT};
-use super::extent_write::Placement;
 use super::lane::{LaneError, lane_result, quorum_error};
+use super::placement::Placement;
 use super::wire::{BLOB_SERVICE, BlobRequest, STALL_MAX};
 
 /// How long a replica may be silent before a fallback node takes its place.
@@ -105,7 +105,7 @@ pub(super) async fn put_small_body(
 ) -> Result<ExtentRef, BlobError> {
     let (id, routing, plan) = match place_by {
         PlaceBy::ExtentId => {
-            let Placement { id, plan, .. } =
+            let Placement { id, plan } =
                 Placement::new(context, params.n, params.level, params.medium)?;
             (id, Bytes::copy_from_slice(id.as_bytes()), plan)
         }

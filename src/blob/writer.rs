@@ -9,14 +9,14 @@
 //!   extent off. With a strict quorum, the lane is omitted, provided that a quorum remains.
 //! - *A lane fails early.* With a sloppy quorum, a fallback node takes over, provided that the
 //!   first chunks are still buffered.
-//! - *A replica stops responding.* Its lane is abandoned quickly if enough other lanes remain.
+//! - *A replica is slow or silent.* Its lane is abandoned quickly if enough other lanes remain.
 //! - *A lane fails later.* The write continues while enough lanes remain. Repair soon informs the
 //!   replica, which then fetches the extent.
 //! - *A replica leaves the partition during the write.* Its seal (its commit of the extent) does
 //!   not count toward the quorum, because the replica may already have finished its handoff.
-//! - *An erasure-coded extent lacks a fragment that it needs to survive the loss of a zone, or a
-//!   layout change leaves too few nodes for its code.* The extent is rewritten as a replicated
-//!   extent before the write finishes.
+//! - *An erasure-coded extent lacks a fragment that it needs for its quorum or to survive the loss
+//!   of a zone, or a layout change leaves too few nodes for its code.* The extent is rewritten as a
+//!   replicated extent before the write finishes.
 //! - *The client disconnects after the first extents.* No record refers to those extents, so they
 //!   are freed immediately.
 

@@ -24,6 +24,8 @@
 //! - *Too many replicas are down for a PUT.* An extent's id determines its replica set, so the
 //!   writer tries other ids, as it does for replicated extents. If no replica set has enough live
 //!   nodes, the extent is replicated.
+//! - *Nodes fail during a PUT.* If k fragments are sealed, the writer reads the extent back and
+//!   replicates it.
 //! - *The node with a data fragment is down or slow, or its chunk is corrupt.* The reader requests
 //!   other fragments and decodes the missing chunks.
 //! - *A joining replica has no fragment.* It takes the fragment that no other replica has. It

@@ -19,13 +19,14 @@ use tokio::sync::oneshot;
 
 use crate::error::BlobError;
 use crate::extent::ExtentRef;
+use crate::hedging::DELAY_MIN;
 use crate::peer_query::query_fragment;
 use crate::sink::{PlacedExtent, ReadProgress, Sink};
 use crate::wire::FragmentClaim;
 use quorate_base::codec::Crc32c;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{TaskHandle, blocking, deadline_in, probe, timeout_at};
 use quorate_base::types::{Code, FailureCause, NodeId, ReplicaFailures};
-use quorate_cluster::membership::Liveness;
 
 use super::reed_solomon::reconstruct_stripe;
 use super::source::{FragmentChunks, FragmentError, FragmentSource, VerifiedChunk};
@@ -41,7 +42,10 @@ const WINDOWS_IN_FLIGHT_MAX: usize = 2;
 /// How long to wait for a response before further nodes are also queried.
 const HEDGE_DELAY: Duration = Duration::from_millis(300);
 
-/// The same delay for a rebuild, for which the load on the disks matters more than latency.
+/// The wait for the remaining nodes, as a multiple of the time that another peer took to respond.
+const HEDGE_FACTOR: u32 = 3;
+
+/// The hedge delay of a rebuild, for which the load on the disks matters more than latency.
 const REBUILD_HEDGE_DELAY: Duration = Duration::from_secs(1);
 
 /// Number of stripes in a window of a rebuild. Each source then reads 1 MiB per request.
@@ -76,7 +80,8 @@ pub(super) struct ErasureReader {
     extent: ExtentRef,
     pub(super) stripes: Stripes,
     sources: Mutex<Vec<Source>>,
-    hedge_delay: Duration,
+    /// The shortest and the longest hedge delay.
+    hedge_delays: (Duration, Duration),
 }
 
 /// Sends a range of an erasure-coded extent to `sink`. Returns false if the sink stops accepting
@@ -143,9 +148,9 @@ impl ErasureReader {
     ) -> Result<Self, BlobError> {
         let context = &fragments.context;
         let plan = context.plan(&placed.routing, code.fragments())?;
-        let peers = context.coordinator.peers();
+        let now = context.clock().monotonic();
         let is_deprioritized =
-            |node| node != context.local_node() && peers.liveness(node) == Liveness::Down;
+            |node| !context.coordinator.is_live(node) || context.stragglers.avoids(node, now);
         let replicas = (1..).zip(&plan.owners).map(|(position, node)| (*node, Some(position)));
         let others =
             context.secondary_sources(&plan, code.fragments()).into_iter().map(|node| (node, None));
@@ -162,7 +167,7 @@ impl ErasureReader {
             extent: placed.extent,
             stripes: Stripes::new(code, placed.extent.length),
             sources,
-            hedge_delay: HEDGE_DELAY,
+            hedge_delays: (DELAY_MIN, HEDGE_DELAY),
         })
     }
 
@@ -172,7 +177,8 @@ impl ErasureReader {
         placed: &PlacedExtent,
         code: Code,
     ) -> Result<Self, BlobError> {
-        Ok(Self { hedge_delay: REBUILD_HEDGE_DELAY, ..Self::begin(fragments, placed, code)? })
+        let hedge_delays = (REBUILD_HEDGE_DELAY, REBUILD_HEDGE_DELAY);
+        Ok(Self { hedge_delays, ..Self::begin(fragments, placed, code)? })
     }
 
     /// Makes the reader query `holders` before all other nodes.
@@ -245,13 +251,15 @@ impl ErasureReader {
         let mut remaining = self.ordered_sources(wanted);
         let mut pending: Vec<Source> = Vec::new();
         let (mut requests, mut responses) = (FuturesUnordered::new(), Responses::default());
-        let mut rounds = 1;
-        let clock = Arc::clone(&self.fragments.context.coordinator.context().clock);
+        let (clock, (shortest, longest)) = (self.fragments.context.clock(), self.hedge_delays);
+        let (mut rounds, mut delay, started) = (1, longest, clock.monotonic());
+        let mut late: Vec<Source> = Vec::new();
         loop {
             if wanted.iter().all(|it| window.fragments.contains_key(it)) {
                 return Ok(window.fragments);
             }
             if window.fragments.len() >= self.stripes.code.data() {
+                self.avoid(&late);
                 let decoded = self.decode(window.clone(), wanted).await;
                 // All data chunks were checked against the checksums in the seals, so a decoding
                 // mismatch must come from a bad parity fragment.
@@ -277,10 +285,14 @@ impl ErasureReader {
                 remaining = self.ordered_sources(wanted);
                 continue;
             }
-            match timeout_at(&*clock, deadline_in(&*clock, self.hedge_delay), requests.next()).await
-            {
+            match timeout_at(&*clock, deadline_in(&*clock, delay), requests.next()).await {
                 Some(Some((node, response))) => {
                     pending.retain(|source| source.node != node);
+                    late.retain(|source| source.node != node);
+                    if response.is_ok() && node != self.fragments.context.local_node() {
+                        delay = (clock.monotonic().since(started) * HEDGE_FACTOR)
+                            .clamp(shortest, longest);
+                    }
                     self.record_response(node, &response);
                     responses.record_response(node, &response);
                     if let Ok(response) = response {
@@ -290,13 +302,20 @@ impl ErasureReader {
                 Some(None) => {}
                 // Query further nodes as if the pending requests had failed, and use whichever
                 // responses arrive first.
-                None => {
-                    let mut sources = self.sources.lock();
-                    let is_slow = |node| pending.iter().any(|source| source.node == node);
-                    sources.iter_mut().for_each(|it| it.is_deprioritized |= is_slow(it.node));
-                    drop(sources);
-                    pending.clear();
-                }
+                None => late.append(&mut pending),
+            }
+        }
+    }
+
+    /// Makes this read and the following ones query the `overtaken` nodes last.
+    fn avoid(&self, overtaken: &[Source]) {
+        let context = &self.fragments.context;
+        for source in self.sources.lock().iter_mut() {
+            if overtaken.iter().any(|it| it.node == source.node)
+                && !has_bug("slow-fragment-asked-again")
+            {
+                source.is_deprioritized = true;
+                context.stragglers.avoid(source.node, context.clock().monotonic());
             }
         }
     }
