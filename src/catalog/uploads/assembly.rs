@@ -1,6 +1,8 @@
 //! Assembly of a multipart object. It validates the parts that the client lists and builds the
 //! object's metadata from them, without copying data.
 
+use std::collections::BTreeMap;
+
 use crate::checksum::{Checksum, split_by_compatibility};
 use crate::condition::WriteCondition;
 use crate::encryption::{Encryption, MasterKeyRef};
@@ -58,7 +60,7 @@ impl Uploads<'_> {
         if listed.windows(2).any(|pair| pair[0].number >= pair[1].number) {
             return Err(CatalogError::InvalidPartOrder);
         }
-        let stored = self.scan_parts(bucket, key, upload, 0, usize::from(u16::MAX)).await?;
+        let stored = self.find_parts(bucket, (key, upload), listed).await?;
         let chosen = choose_parts(stored, listed)?;
         self.check_customer_key(bucket, key, object, request).await?;
         self.check_part_keys(bucket, (key, upload), object, &chosen).await?;
@@ -152,11 +154,9 @@ fn part_metadata(part: &PartSummary) -> PartMetadata {
 
 /// Returns the stored parts that a completion lists, in the listed order.
 fn choose_parts(
-    stored: Vec<StoredPart>,
+    mut stored: BTreeMap<u16, StoredPart>,
     listed: &[CompletedPart],
 ) -> Result<Vec<StoredPart>, CatalogError> {
-    let mut stored: std::collections::BTreeMap<u16, StoredPart> =
-        stored.into_iter().map(|part| (part.summary.number, part)).collect();
     let mut chosen = Vec::with_capacity(listed.len());
     for (position, CompletedPart { number, etag, checksums }) in listed.iter().enumerate() {
         let part = stored.remove(number).ok_or(CatalogError::InvalidPart { part: *number })?;

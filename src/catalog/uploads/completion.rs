@@ -289,7 +289,14 @@ impl Uploads<'_> {
             UploadState::Completed { metadata, modified, .. } => {
                 Ok(PutReceipt { head: metadata.to_record(key, modified), served })
             }
-            UploadState::Open | UploadState::Aborted => Err(CatalogError::NoSuchUpload),
+            UploadState::Open => {
+                let reason = format!(
+                    "cannot resume the completion of upload {upload}: its first step has not reached \
+                     a majority of the replicas; retry the request"
+                );
+                Err(CatalogError::Unavailable { outcome: Outcome::Unknown, reason })
+            }
+            UploadState::Aborted => Err(CatalogError::NoSuchUpload),
         }
     }
 

@@ -135,9 +135,8 @@ impl Uploads<'_> {
         listed: &[CompletedPart],
     ) -> Result<(), CatalogError> {
         self.catalog.open_key(bucket, &open.key, &mut open.object.encryption, None).await?;
-        let stored =
-            self.scan_parts(bucket, &open.key, open.upload, 0, usize::from(u16::MAX)).await?;
-        for StoredPart { summary, body, salt, .. } in stored {
+        let stored = self.find_parts(bucket, (&open.key, open.upload), listed).await?;
+        for StoredPart { summary, body, salt, .. } in stored.into_values() {
             let is_listed =
                 |part: &CompletedPart| part.number == summary.number && part.etag == summary.etag;
             if salt.is_some() || !listed.iter().any(is_listed) {

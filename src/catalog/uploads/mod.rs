@@ -9,6 +9,7 @@ mod current_record;
 mod handle;
 mod late_encryption;
 mod list;
+mod lookup;
 mod object_checksum;
 mod parts;
 

@@ -28,22 +28,17 @@ use crate::quota_ledger::QuotaReservation;
 use crate::records::{
     LateKey, NewObject, ObjectRecord, ObjectSettings, PartSummary, UploadSummary,
 };
-use crate::row_keys::{after_part, part_number, part_row, parts_prefix, upload_row};
+use crate::row_keys::{part_row, upload_row};
 use crate::rows::{BodyLocation, UploadKind, UploadRow, UploadState};
-use crate::service::ReplicationParams;
 use crate::site_access::check_client_write;
 use crate::versions::CLOCK_SKEW_MAX;
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::{Salt, WrappingKey};
 use quorate_base::codec::decode_format;
-use quorate_base::types::{Key, NodeId, UploadId};
-use quorate_cluster::membership::Liveness;
-use quorate_cluster::tables::{
-    Level, ReadDetail, ReplicaPlan, RowKey, ScanEntry, ScanQuery, ScanVisibility, ServiceLevel,
-    TableId,
-};
+use quorate_base::types::{Key, UploadId};
+use quorate_cluster::tables::{RowKey, ServiceLevel, VersionOrder};
+use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageAmount;
-use quorate_registry::{BucketRecord, routing_of};
 
 use super::handle::Uploads;
 
@@ -79,6 +74,7 @@ pub(crate) struct StoredPart {
     pub(crate) body: BodyLocation,
     pub(crate) salt: Option<Salt>,
     pub(crate) late_generation: Option<u32>,
+    pub(super) order: VersionOrder,
 }
 
 /// A part whose data is stored but whose row is not yet written.
@@ -133,49 +129,6 @@ impl Uploads<'_> {
         let receipt =
             self.catalog.write_current(bucket, row, build, &Bytes::new(), started_at).await?;
         Ok((decode_format(&receipt.record)?, receipt.served))
-    }
-
-    pub(super) async fn read_upload(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-        upload: UploadId,
-    ) -> Result<(UploadRow, ServiceLevel), CatalogError> {
-        let row = upload_row(bucket, key, upload);
-        let params = ReplicationParams::of(bucket);
-        let mut read = self.catalog.read(&row, params, ReadDetail::Record).await?;
-        if read.row.is_none()
-            && let Some(level) = self.level_of_live_replicas(bucket, &row)
-        {
-            let params = ReplicationParams { level, ..ReplicationParams::of(bucket) };
-            // The bucket's level has been met, so a failure of this read does not fail the request.
-            let wider = Box::pin(self.catalog.read(&row, params, ReadDetail::Record)).await;
-            read.row = wider.ok().and_then(|wider| wider.row);
-        }
-        Ok((read.row.ok_or(CatalogError::NoSuchUpload)?, read.served))
-    }
-
-    /// Returns a level that reads all live replicas of `row`, if the bucket's level could miss a
-    /// write on one of them. Each request of an upload depends on the earlier ones, and clients
-    /// retry neither `NoSuchUpload` nor `InvalidPart`.
-    fn level_of_live_replicas(&self, bucket: &BucketRecord, row: &RowKey) -> Option<Level> {
-        let (coordinator, n) = (&self.catalog.coordinator, usize::from(bucket.n));
-        if bucket.level.overlaps(n) {
-            return None;
-        }
-        let layout = coordinator.layout().ok()?;
-        let plan =
-            ReplicaPlan::for_partition(&layout, row.partition(&layout), n, bucket.level).ok()?;
-        let (me, peers) = (coordinator.context().node, coordinator.peers());
-        let is_down = |node: &&NodeId| **node != me && peers.liveness(**node) == Liveness::Down;
-        match plan.owners.iter().filter(is_down).count() {
-            0 => Some(Level::All),
-            down => {
-                let live = n.min(plan.owners.len()).saturating_sub(down);
-                let level = bucket.level.with_reads(u8::try_from(live).ok()?, n);
-                (live > bucket.level.reads(n)).then_some(level)
-            }
-        }
     }
 
     /// Returns an open upload and the properties that it was created with.
@@ -337,57 +290,4 @@ impl Uploads<'_> {
         };
         Ok(PutReceipt { head: metadata, served })
     }
-
-    /// Returns up to `max` parts with numbers greater than `after`.
-    pub(crate) async fn scan_parts(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-        upload: UploadId,
-        after: u16,
-        max: usize,
-    ) -> Result<Vec<StoredPart>, CatalogError> {
-        let mut parts = Vec::new();
-        let mut from = after_part(key, upload, after);
-        let mut wider = self.level_of_live_replicas(bucket, &upload_row(bucket, key, upload));
-        while parts.len() < max {
-            let query = ScanQuery {
-                table: TableId::Uploads,
-                slices: vec![routing_of(bucket, key)],
-                prefix: parts_prefix(key, upload),
-                delimiter: None,
-                from: from.clone(),
-                max: (max - parts.len()).min(1000),
-                n: usize::from(bucket.n),
-                level: wider.unwrap_or(bucket.level),
-                shown: ScanVisibility::Ordinary,
-            };
-            let page = self.catalog.coordinator.scan(&query).await;
-            // The request stays available at the bucket's own level.
-            if page.is_err() && wider.take().is_some() {
-                continue;
-            }
-            let page = page?;
-            for entry in page.entries {
-                parts.extend(stored_part(&entry)?);
-            }
-            match page.next {
-                Some(next) => from = next,
-                None => break,
-            }
-        }
-        Ok(parts)
-    }
-}
-
-fn stored_part(entry: &ScanEntry) -> Result<Option<StoredPart>, CatalogError> {
-    let ScanEntry::Row { sort, record } = entry else {
-        return Ok(None);
-    };
-    let row = decode_format::<UploadRow>(record)?;
-    let summary = part_number(sort).and_then(|number| row.part(number));
-    let UploadKind::Part { body, salt, late_generation, .. } = row.kind else {
-        return Ok(None);
-    };
-    Ok(summary.map(|summary| StoredPart { summary, body, salt, late_generation }))
 }
