@@ -361,6 +361,64 @@ pub const NAMED: &[Bug] = &[
         "a compare-and-swap stalls although a majority responds",
     ),
     test(
+        (
+            "blind-write-despite-silence",
+            "A write skips the prepare phase while a replica is silent.",
+        ),
+        ("strong", "silent_replica::competing_puts_succeed_and_are_linearizable"),
+        "a PUT that loses a race fails",
+    ),
+    test(
+        ("unobserved-write-stays-unknown", "A blind write that no read saw is not repeated."),
+        ("strong", "silent_replica::race_at_the_moment_of_a_failure_ends_within_a_few_round_trips"),
+        "a PUT that loses a race fails",
+    ),
+    test(
+        ("timeouts-ignore-round-trips", "Timeouts keep their initial values."),
+        ("strong", "silent_replica::race_at_the_moment_of_a_failure_ends_within_a_few_round_trips"),
+        "a race takes many round trips",
+    ),
+    test(
+        ("lost-race-blames-failed-replica", "A lost race is not repeated if a replica failed."),
+        ("strong", "silent_replica::competing_creates_have_one_winner_and_no_error"),
+        "a write fails although a majority responds",
+    ),
+    test(
+        ("write-waits-for-slow-lane", "A PUT waits for a replica that it does not need."),
+        ("catalog", "slow_replicas::put_leaves_a_slow_replica_behind_and_repair_follows"),
+        "one replica sets the pace of a PUT",
+    ),
+    test(
+        ("coded-write-fails-with-node", "An extent that misses its quorum is not rewritten."),
+        ("catalog", "slow_replicas::coded_put_survives_the_death_of_a_node"),
+        "a PUT fails although enough nodes remain",
+    ),
+    test(
+        ("download-stays-with-slow-peer", "A download ignores the pace of its source."),
+        ("catalog", "slow_replicas::get_leaves_a_slow_replica"),
+        "one replica sets the pace of a GET",
+    ),
+    test(
+        ("slow-fragment-asked-again", "Each stripe waits for the same slow node."),
+        ("catalog", "slow_replicas::coded_get_decodes_around_a_slow_node"),
+        "one node sets the pace of a GET",
+    ),
+    test(
+        ("listing-reads-each-missed-key", "A listing never asks a further replica."),
+        ("catalog", "slow_replicas::listing_outvotes_a_replica_that_missed_writes"),
+        "a stale replica sets the pace of a listing",
+    ),
+    test(
+        ("lagging-replica-asked-first", "The order of replicas ignores their lag."),
+        ("catalog", "slow_replicas::listing_avoids_a_slow_replica"),
+        "a slow replica sets the pace of a listing",
+    ),
+    test(
+        ("upload-trusts-sloppy-read", "A row that one read missed counts as absent."),
+        ("catalog", "eventual_uploads::unreachable_upload_or_part_is_not_reported_as_missing"),
+        "an existing upload returns NoSuchUpload",
+    ),
+    test(
         ("pending-entry-purged", "An undelivered deletion counts as a tombstone."),
         ("strong", "replicas::entries::deletion_outlasts_an_outage_and_is_then_purged"),
         "a deleted value stays",

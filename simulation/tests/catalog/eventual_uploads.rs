@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_base::types::Key;
-use quorate_catalog::{CompletedPart, ListParts, NewObject};
+use quorate_base::types::{Key, UploadId};
+use quorate_catalog::{CatalogError, CompletedPart, ListParts, NewObject};
 use quorate_cluster::tables::Level;
 use quorate_node::Node;
 use quorate_registry::BucketRecord;
@@ -60,4 +60,63 @@ fn upload_succeeds_on_a_node_that_has_just_been_isolated() {
 
         assert_object_size(&node, &bucket, &key, PART_BYTES).await;
     });
+}
+
+#[test]
+fn upload_continues_while_a_replica_is_half_reachable() {
+    with_cluster(3, 3, |harness| async move {
+        let bucket = harness.bucket(Level::Eventual).await;
+        harness.slow_down(3, Duration::from_millis(100));
+        harness.partition(&[2], &[3]);
+
+        for name in ["a", "b", "c", "d", "e", "f"] {
+            upload(&harness.node(1), &harness.node(3), &bucket, name).await;
+        }
+    });
+}
+
+#[test]
+fn unreachable_upload_or_part_is_not_reported_as_missing() {
+    // With five nodes, the writer can be a fallback node.
+    for (nodes, name) in [(3, "a"), (5, "a"), (5, "b"), (5, "c"), (5, "d")] {
+        with_cluster(nodes, 4, |harness| async move {
+            let bucket = harness.bucket(Level::Eventual).await;
+            let (key, others) = (Key::new(name.to_owned()).unwrap(), Vec::from_iter(2..=nodes));
+            let (writer, reader) = (harness.node(1), harness.node(2));
+            let (writer, reader) = (writer.catalog.uploads(), reader.catalog.uploads());
+            let create =
+                async || writer.create(&bucket, key.clone(), <_>::default()).await.unwrap().0;
+            let id = create().await;
+            harness.sleep(2).await;
+            let (near, far) = (&others[others.len() / 2 + 1..], &others[..=others.len() / 2]);
+            let near = [&[1], near].concat();
+            harness.partition(&near, far);
+            harness.sleep(8).await;
+            let (hidden, mut body) = (create().await, ReadyBody::new(vec![7; PART_BYTES]));
+            let part = writer.put_part(&bucket, &key, id, 1, &mut body).await.unwrap();
+            let complete = async |etag: &str| {
+                let part =
+                    CompletedPart { number: 1, etag: etag.to_owned(), checksums: Vec::new() };
+                Box::pin(reader.complete(&bucket, &key, id, vec![part].into())).await
+            };
+
+            let errors = [
+                reader.get(&bucket, &key, hidden).await.err(),
+                complete(&part.head.etag).await.err(),
+            ];
+            assert!(
+                errors.iter().all(|it| matches!(it, Some(CatalogError::Unavailable { .. }))),
+                "{errors:?}"
+            );
+
+            harness.heal(&near, far);
+            harness.sleep(2).await;
+            reader.get(&bucket, &key, hidden).await.unwrap();
+            let unknown = reader.get(&bucket, &key, UploadId::from_bytes([1; 16])).await;
+            assert!(matches!(unknown, Err(CatalogError::NoSuchUpload)), "{unknown:?}");
+            let wrong = complete("0").await;
+            assert!(matches!(wrong, Err(CatalogError::InvalidPart { part: 1 })), "{wrong:?}");
+            complete(&part.head.etag).await.unwrap();
+        });
+    }
 }

@@ -5,6 +5,7 @@ mod eventual_uploads;
 mod identities;
 mod ranges;
 mod request_costs;
+mod slow_replicas;
 mod small_bodies;
 mod wide_buckets;
 

@@ -15,5 +15,6 @@ mod registers;
 mod registry;
 mod replicas;
 mod rules;
+mod silent_replica;
 mod site_registry;
 mod uploads;

@@ -422,19 +422,19 @@ fn preconditions_are_rejected_below_the_strong_level() {
 
 /// The client history of two keys, each modeled as a register.
 #[derive(Default)]
-struct History {
+pub(super) struct History {
     clock: std::cell::Cell<u64>,
-    operations: std::cell::RefCell<BTreeMap<&'static str, Vec<Operation>>>,
+    pub(super) operations: std::cell::RefCell<BTreeMap<&'static str, Vec<Operation>>>,
 }
 
 impl History {
-    fn tick(&self) -> u64 {
+    pub(super) fn tick(&self) -> u64 {
         self.clock.set(self.clock.get() + 1);
         self.clock.get()
     }
 
     /// Checks whether the history of each key is linearizable.
-    fn check_linearizable(&self) -> SearchOutcome {
+    pub(super) fn check_linearizable(&self) -> SearchOutcome {
         let operations = self.operations.borrow();
         assert!(
             operations.values().all(|operations| operations.len() > 50),

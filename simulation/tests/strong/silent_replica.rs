@@ -1,0 +1,131 @@
+//! Tests of writers that compete for one key through two nodes while the third replica is silent.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{join, join3};
+use quorate_catalog::{CatalogError, WriteCondition};
+use quorate_cluster::tables::Level;
+use quorate_jepsen::checker::register::Action;
+use quorate_jepsen::checker::search::{Operation, SearchOutcome};
+use quorate_registry::Versioning;
+
+use crate::strong::harness::{TestCluster, id, with_cluster};
+use crate::strong::races::History;
+
+/// Ways in which the third node falls silent for at least one of the other nodes.
+const FAULTS: [fn(&TestCluster); 5] = [
+    |harness| harness.cluster.world().network().cut(id(3), id(1)),
+    |harness| harness.cluster.world().network().cut(id(1), id(3)),
+    |harness| harness.cluster.world().slow_disk(id(3), Duration::from_secs(3_600)),
+    |harness| harness.cluster.world().network().set_deaf(id(3), 1_000),
+    |harness| harness.cluster.crash(id(3)),
+];
+
+async fn pause(harness: &TestCluster, millis: u64) {
+    harness.cluster.world().time().sleep(Duration::from_millis(millis)).await;
+}
+
+/// Runs races in which every request must succeed, and checks that the history is linearizable.
+async fn race_with_reader(harness: &TestCluster, fault: usize) {
+    let history = History::default();
+    let record = |begins, action| {
+        let operation = Operation { begins, ends: history.tick(), action };
+        history.operations.borrow_mut().entry("k").or_default().push(operation);
+    };
+    let write = async |via: u8, value: u64, delay: u64| {
+        pause(harness, delay).await;
+        let (begins, text) = (history.tick(), value.to_string());
+        let written = Box::pin(harness.put(via, "k", &text, WriteCondition::Always)).await;
+        assert!(written.is_ok(), "fault {fault}, value {value}: {written:?}");
+        record(begins, Action::Write(Some(value)));
+    };
+    let read = async |via: u8, delay: u64| {
+        pause(harness, delay).await;
+        let begins = history.tick();
+        let text = Box::pin(harness.text(via, "k")).await;
+        record(begins, Action::Read(text.map(|text| text.parse().unwrap())));
+    };
+    FAULTS[fault](harness);
+    write(1, 0, 0).await;
+    write(2, 1, 0).await;
+    for race in 1..=40 {
+        // After the longer pause, the gateways no longer take turns.
+        pause(harness, if race % 4 == 0 { 0 } else { 2_500 }).await;
+        let reader = read(1 + u8::from(race % 3 == 0), race % 7);
+        join3(write(1, race * 2, race % 3), write(2, race * 2 + 1, race % 11), reader).await;
+        read(1, 0).await;
+    }
+    assert_eq!(history.check_linearizable(), SearchOutcome::Order, "fault {fault}");
+}
+
+#[test]
+fn competing_puts_succeed_and_are_linearizable() {
+    for fault in 0..FAULTS.len() {
+        with_cluster(140 + fault as u64, Level::Strong, |harness| async move {
+            harness.sleep(5).await;
+            race_with_reader(&harness, fault).await;
+        });
+    }
+}
+
+#[test]
+fn competing_versions_succeed_and_are_linearizable() {
+    for fault in 0..FAULTS.len() {
+        with_cluster(150 + fault as u64, Level::Strong, |harness| async move {
+            harness.sleep(5).await;
+            let registry = harness.node(1).registry().clone();
+            registry.set_versioning(&harness.bucket, Versioning::Enabled).await.unwrap();
+            let (cluster, bucket) =
+                (Arc::clone(&harness.cluster), registry.bucket("tests").unwrap());
+            race_with_reader(&TestCluster { cluster, bucket }, fault).await;
+        });
+    }
+}
+
+#[test]
+fn race_at_the_moment_of_a_failure_ends_within_a_few_round_trips() {
+    for (seed, fault) in (160..).zip(FAULTS.repeat(2)) {
+        with_cluster(seed, Level::Strong, |harness| async move {
+            harness.sleep(5).await;
+            let put = async |via, name| {
+                Box::pin(harness.put(via, name, "text", WriteCondition::Always)).await
+            };
+            for via in [1, 2].repeat(5) {
+                put(via, "other").await.unwrap();
+            }
+            harness.sleep(1).await;
+            fault(&harness);
+            let started = harness.cluster.world().time().elapsed();
+
+            let results = join(put(1, "k"), put(2, "k")).await;
+
+            assert!(matches!(results, (Ok(_), Ok(_))), "seed {seed}: {results:?}");
+            let elapsed = harness.cluster.world().time().elapsed() - started;
+            assert!(elapsed < Duration::from_millis(200), "seed {seed}: {elapsed:?}");
+        });
+    }
+}
+
+#[test]
+fn competing_creates_have_one_winner_and_no_error() {
+    for (seed, fault) in (170..).zip(FAULTS) {
+        with_cluster(seed, Level::Strong, |harness| async move {
+            harness.sleep(5).await;
+            fault(&harness);
+            for race in 0..60 {
+                let create = async |via, delay| {
+                    pause(&harness, 200 + delay).await;
+                    Box::pin(harness.put(via, &race.to_string(), "text", WriteCondition::Absent))
+                        .await
+                };
+
+                match join(create(1, 0), create(2, race % 15)).await {
+                    (Ok(_), Err(CatalogError::ConditionFailed))
+                    | (Err(CatalogError::ConditionFailed), Ok(_)) => {}
+                    results => panic!("seed {seed}, race {race}: {results:?}"),
+                }
+            }
+        });
+    }
+}
