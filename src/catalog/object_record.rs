@@ -128,6 +128,7 @@ impl Catalog {
             // The new versioning state is derived from the previous record.
             keeps_base: bucket.is_versioned(),
         };
+        let empty = empty.requested_at(self.coordinator.context().clock.wall());
         let update = move |current: Option<&ObjectRow>, inline: &Bytes| {
             Ok(update(current, inline)?.into_row(&empty))
         };

@@ -73,7 +73,8 @@ impl Catalog {
     ) -> Result<PutReceipt, CatalogError> {
         let (row, deadline) = (object_row(bucket, key), self.retry_deadline());
         let recorder = self.change_recorder(bucket, key, started_at);
-        let (blank, shared) = (ObjectRow::blank(bucket), Arc::clone(&recorder));
+        let blank = ObjectRow::blank(bucket).requested_at(self.coordinator.context().clock.wall());
+        let shared = Arc::clone(&recorder);
         let build = move |current: Option<&ObjectRow>, inline: &Bytes| {
             let update = update(current, inline)?;
             let effect = update.effect.clone();

@@ -28,7 +28,7 @@ pub struct ObjectSettings {
     #[serde(rename = "t", skip_serializing_if = "Tags::is_empty")]
     pub tags: Tags,
     /// The time at which the data was written. It is set only if the settings have changed since
-    /// that time.
+    /// that time, or if the record's timestamp is not its date.
     #[serde(rename = "w", skip_serializing_if = "Option::is_none")]
     pub written: Option<UnixMillis>,
 }

@@ -226,10 +226,12 @@ fn ranges_and_conditions() {
             for name in CONDITIONS {
                 let headers = HeaderMap::from_iter([(name.parse().unwrap(), value.clone())]);
                 let record = object(10);
-                let copy = conditions::evaluate_copy_source(&headers, &record);
+                let copy = conditions::evaluate_copy_source(&headers, &record, record.modified);
                 let applies = conditions::range_applies(&headers, &record);
-                outcome +=
-                    &format!("{:?}{copy:?}{applies}", conditions::evaluate_read(&headers, &record));
+                outcome += &format!(
+                    "{:?}{copy:?}{applies}",
+                    conditions::evaluate_read(&headers, &record, record.modified)
+                );
             }
         }
         let Ok(text) = std::str::from_utf8(input) else { return outcome };

@@ -189,6 +189,7 @@ impl Catalog {
         let build = |bucket: &BucketRecord| ObjectRow {
             object: new.object.clone(),
             ..ObjectRow::last_write_wins(bucket)
+                .requested_at(self.coordinator.context().clock.wall())
         };
         let row = object_row(bucket, key);
         let written = self.write_current(bucket, &row, build, &new.inline, started_at).await;

@@ -273,6 +273,19 @@ impl Record for ObjectRow {
         self.version = version;
     }
 
+    fn set_date(&mut self, date: HybridTime) {
+        match &mut self.object {
+            _ if self.written.is_some() => {}
+            Some(object) if object.settings.written.is_none() => {
+                object.settings.written = Some(UnixMillis(date.millis()));
+                // An object that has a date but no data write would count as imported.
+                object.data_write.get_or_insert(self.version.first_order());
+            }
+            None if self.version_state.is_some() => self.written = Some(date),
+            _ => {}
+        }
+    }
+
     fn revision(&self) -> u32 {
         Encryption::revision_of(
             self.object.as_ref().and_then(|object| object.encryption.as_deref()),
@@ -339,6 +352,13 @@ impl ObjectRow {
         let era = bucket.plain_since.map_or(0, era_of);
         let version = Version { era, ..Version::unminted() };
         Self { version, ..Self::tombstone(bucket.id, bucket.epoch) }
+    }
+
+    /// Notes the time of the request in a new record. That time becomes the record's date if the
+    /// key's timestamps lie in the future.
+    pub(crate) const fn requested_at(mut self, now: UnixMillis) -> Self {
+        self.version.stamp.time = HybridTime::from_millis(now.0);
+        self
     }
 
     /// Returns the time at which the data was written, ignoring later metadata changes.

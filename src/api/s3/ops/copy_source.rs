@@ -95,7 +95,8 @@ impl CopySource {
             &encryption::SOURCE_KEY_HEADERS,
         )
         .await?;
-        match conditions::evaluate_copy_source(&call.request.headers, &reader.head) {
+        let now = call.shared.clock.wall();
+        match conditions::evaluate_copy_source(&call.request.headers, &reader.head, now) {
             ConditionResult::Satisfied => Ok(reader),
             ConditionResult::Failed | ConditionResult::NotModified => {
                 Err(Code::PreconditionFailed.into())

@@ -143,7 +143,7 @@ impl GetObject {
             return Err(S3Error::with(Code::InvalidRequest, message));
         }
         let permit = call.access.target()?;
-        match conditions::evaluate_read(&call.request.headers, record) {
+        match conditions::evaluate_read(&call.request.headers, record, call.shared.clock.wall()) {
             ConditionResult::Satisfied => {}
             ConditionResult::Failed => return Err(Code::PreconditionFailed.into()),
             ConditionResult::NotModified => {

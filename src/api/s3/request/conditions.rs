@@ -5,6 +5,7 @@ use http::HeaderMap;
 
 use crate::s3::dates;
 use crate::s3::error::{Code, S3Error};
+use quorate_base::env::UnixMillis;
 use quorate_catalog::{ExpectedAttributes, ObjectRecord, WriteCondition};
 use quorate_network::headers::HeaderLookup as _;
 
@@ -41,14 +42,22 @@ const COPY_SOURCE: HeaderNames = HeaderNames {
 };
 
 /// Evaluates the conditions of a GET or HEAD request.
-pub(crate) fn evaluate_read(headers: &HeaderMap, record: &ObjectRecord) -> ConditionResult {
-    evaluate(headers, record, &READ)
+pub(crate) fn evaluate_read(
+    headers: &HeaderMap,
+    record: &ObjectRecord,
+    now: UnixMillis,
+) -> ConditionResult {
+    evaluate(headers, record, &READ, now)
 }
 
 /// Evaluates the conditions on the source of a copy. A result that would be a 304 for a read is a
 /// failure here.
-pub(crate) fn evaluate_copy_source(headers: &HeaderMap, record: &ObjectRecord) -> ConditionResult {
-    match evaluate(headers, record, &COPY_SOURCE) {
+pub(crate) fn evaluate_copy_source(
+    headers: &HeaderMap,
+    record: &ObjectRecord,
+    now: UnixMillis,
+) -> ConditionResult {
+    match evaluate(headers, record, &COPY_SOURCE, now) {
         ConditionResult::Satisfied => ConditionResult::Satisfied,
         ConditionResult::NotModified | ConditionResult::Failed => ConditionResult::Failed,
     }
@@ -72,7 +81,12 @@ pub(crate) fn range_applies(headers: &HeaderMap, record: &ObjectRecord) -> bool 
     }
 }
 
-fn evaluate(headers: &HeaderMap, record: &ObjectRecord, names: &HeaderNames) -> ConditionResult {
+fn evaluate(
+    headers: &HeaderMap,
+    record: &ObjectRecord,
+    names: &HeaderNames,
+    now: UnixMillis,
+) -> ConditionResult {
     let text = |name: &str| headers.first(name).map(|value| value.to_str().unwrap_or_default());
     // An invalid date is ignored (RFC 9110 §13.1.3).
     let date = |name: &str| text(name).and_then(dates::parse_http);
@@ -84,9 +98,14 @@ fn evaluate(headers: &HeaderMap, record: &ObjectRecord, names: &HeaderNames) -> 
     if !unchanged {
         return ConditionResult::Failed;
     }
+    // An object that replaced one with a future date has its own, earlier date. A client that sends
+    // a future date may hold the replaced object.
+    let is_usable = |date: &i64| {
+        record.settings.written.is_none() || *date <= dates::seconds(now).max(modified)
+    };
     let is_modified = match text(names.none_match) {
         Some(tags) => !matches_etag(tags, &record.etag),
-        None => date(names.modified).is_none_or(|date| modified > date),
+        None => date(names.modified).filter(is_usable).is_none_or(|date| modified > date),
     };
     if is_modified { ConditionResult::Satisfied } else { ConditionResult::NotModified }
 }
@@ -221,7 +240,7 @@ mod tests {
         for (name, value) in pairs {
             headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
         }
-        evaluate_read(&headers, &record())
+        evaluate_read(&headers, &record(), record().modified)
     }
 
     #[test]
@@ -302,7 +321,10 @@ mod tests {
         let mut headers = HeaderMap::new();
         headers.insert("x-amz-copy-source-if-none-match", HeaderValue::from_static("\"abc\""));
 
-        assert_eq!(evaluate_copy_source(&headers, &record()), ConditionResult::Failed);
+        assert_eq!(
+            evaluate_copy_source(&headers, &record(), record().modified),
+            ConditionResult::Failed
+        );
         for (name, date) in [
             ("x-amz-copy-source-if-modified-since", "Wednesday, 21-Oct-15 07:28:00 GMT"),
             ("x-amz-copy-source-if-unmodified-since", "Wed Oct 21 07:27:59 2015"),
@@ -310,7 +332,7 @@ mod tests {
             let header = (HeaderName::from_static(name), HeaderValue::from_static(date));
             let headers = HeaderMap::from_iter([header]);
             assert_eq!(
-                evaluate_copy_source(&headers, &record()),
+                evaluate_copy_source(&headers, &record(), record().modified),
                 ConditionResult::Failed,
                 "{name}"
             );

@@ -111,18 +111,31 @@ pub(in crate::tables) fn version_of<R: Record>(record: &[u8]) -> Option<Version>
     decode_message(Field::of::<R>(record, VERSION)?.value).ok()
 }
 
-/// Replaces the version of an encoded record. Only a record in an older format is decoded entirely.
+/// Replaces the version of a record, and preserves the date of its request if necessary.
+pub(super) fn assign_version<R: Record>(record: &mut R, version: Version) {
+    let date = record.version().displaced_date(&version);
+    record.set_version(version);
+    if let Some(date) = date {
+        record.set_date(date);
+    }
+}
+
+/// Replaces the version of an encoded record. A record is decoded entirely only if it is in an
+/// older format or needs a date.
 pub(super) fn with_version<R: Record>(
     record: &[u8],
     version: Version,
 ) -> Result<Bytes, FormatError> {
-    let Some(field) = Field::of::<R>(record, VERSION) else {
+    let field = Field::of::<R>(record, VERSION);
+    let current = field.as_ref().and_then(|field| decode_message::<Version>(field.value).ok());
+    let needs_date = current.as_ref().is_some_and(|it| it.displaced_date(&version).is_some());
+    let Some(field) = field.filter(|_| !needs_date) else {
         let mut decoded = decode_format::<R>(record)?;
-        decoded.set_version(version);
+        assign_version(&mut decoded, version);
         return encode_record(&decoded);
     };
     // An equal version may contain fields that this release does not know.
-    if decode_message::<Version>(field.value).is_ok_and(|current| current == version) {
+    if current.as_ref() == Some(&version) {
         return Ok(Bytes::copy_from_slice(record));
     }
     let version = encode_message(&version).map_err(|error| encode_error::<R>(&error))?;

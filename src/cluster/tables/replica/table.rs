@@ -14,8 +14,8 @@ use quorate_store::Family;
 
 use super::error::ReplicationError;
 use super::merge::{
-    EncodedRecord, encode_preserving, encode_record, merge_copies, supersedes_corrupt, version_of,
-    with_version,
+    EncodedRecord, assign_version, encode_preserving, encode_record, merge_copies,
+    supersedes_corrupt, version_of, with_version,
 };
 use super::version::Version;
 
@@ -198,9 +198,13 @@ pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
         current: Option<&Self>,
         mint: &mut dyn FnMut(Option<&Version>) -> Version,
     ) -> Self {
-        self.set_version(mint(current.map(Self::version)));
+        assign_version(&mut self, mint(current.map(Self::version)));
         self
     }
+
+    /// Records the date of a write whose version lies in the future.
+    #[doc(hidden)]
+    fn set_date(&mut self, _date: HybridTime) {}
 
     /// Returns the reason, if any, to reject this client write, given the record it replaces.
     fn refusal(&self, _current: Option<&Self>) -> Option<String> {

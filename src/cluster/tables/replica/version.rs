@@ -5,12 +5,16 @@ use serde::{Deserialize, Serialize};
 use quorate_base::causality::{Actor, Dot, HybridTime, Stamp, VersionVector};
 use quorate_base::codec::{MapField, decode_message, map_fields};
 use quorate_base::consensus::{Ballot, Lineage};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::NodeId;
 
 /// The maximum number of actors in a record's version vector. Beyond it, the actors from the oldest
 /// boots are dropped. This is safe because last-write-wins records use the vector only to detect
 /// concurrent writes that lost.
 const ACTORS_MAX: usize = 24;
+
+/// The milliseconds by which a write's timestamp may follow its request and still serve as its date.
+const DATE_LEAD_MAX_MS: u64 = 30_000;
 
 /// The sort key for writes to one row: bucket epoch, HLC timestamp and dot.
 pub type VersionOrder = (u32, Stamp, Dot);
@@ -66,6 +70,16 @@ impl Version {
             lineage: None,
             origin: None,
         }
+    }
+
+    /// Returns the time of the request, if this placeholder carries one and `assigned` is too far
+    /// ahead to date the write. That happens when the write must supersede a future timestamp.
+    pub(super) fn displaced_date(&self, assigned: &Self) -> Option<HybridTime> {
+        let requested = self.stamp.time;
+        let is_displaced = self.dot.counter == 0
+            && requested != HybridTime::default()
+            && assigned.written().millis().saturating_sub(requested.millis()) > DATE_LEAD_MAX_MS;
+        (is_displaced && !has_bug("overwrite-keeps-future-date")).then_some(requested)
     }
 
     /// Returns the version for a value written with `ballot`. `lineage` lists the operations that
