@@ -318,6 +318,16 @@ groups:
         for: 5m
         annotations:
           summary: "Writes were set aside after a failover. Run 'quorate site conflicts'."
+      - alert: QuorateClockSkew
+        expr: abs(quorate_time_offset_seconds) > 5
+        for: 5m
+        annotations:
+          summary: "This node's clock differs from cluster time by {{ $value }} s. Run 'chronyc makestep'."
+      - alert: QuorateTimeUnconfirmed
+        expr: quorate_time_confirmed == 0
+        for: 5m
+        annotations:
+          summary: "This node has paused automatic deletions, because its time is not confirmed. Run 'quorate status'."
       - alert: QuorateSiteUnreachable
         expr: quorate_site_reachable == 0
         for: 2m

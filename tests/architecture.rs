@@ -392,11 +392,12 @@ fn mark_tests(sources: &mut [Source]) {
 }
 
 fn violations(sources: &[Source]) -> Vec<String> {
-    let rules: [fn(&Source) -> Vec<String>; 9] = [
+    let rules: [fn(&Source) -> Vec<String>; 10] = [
         imports,
         purity,
         direct_io,
         placement_lookups,
+        time_sources,
         module_comments,
         ancestors,
         names,
@@ -647,6 +648,38 @@ fn placement_lookups(source: &Source) -> Vec<String> {
         at.map(|at| source.violation(at, &message)).collect::<Vec<_>>()
     };
     PLACEMENT_LOOKUPS.iter().flat_map(violation).collect()
+}
+
+/// The modules that delete data when its time has come.
+const DELETING_MODULES: &[&str] = &[
+    "catalog/gc/",
+    "catalog/values/expiry.rs",
+    "catalog/values/listing.rs",
+    "catalog/values/registers.rs",
+    "catalog/values/sibling",
+    "catalog/versions/remove.rs",
+    "topology/healing/write_off.rs",
+];
+/// The calls that return a time that may not be confirmed.
+const UNCONFIRMED_TIMES: &[&str] = &[".wall()", ".time_of_day()", "self.now()", ".kv().now()"];
+/// The modules that may name the system clock, because they store no date from it.
+const SYSTEM_CLOCK_MODULES: &[&str] =
+    &["base/env/", "cli/", "facade.rs", "node/serve.rs", "store/page_cache.rs"];
+
+/// Requires cluster time inside a node, and confirmed time for deletions.
+fn time_sources(source: &Source) -> Vec<String> {
+    let is_in = |modules: &[&str]| modules.iter().any(|path| source.path.starts_with(path));
+    let (code, mut found) = (source.production(), Vec::new());
+    if !is_in(SYSTEM_CLOCK_MODULES) {
+        let message = "OsClock inside a node: use the injected clock, which has cluster time";
+        found.extend(words(code, "OsClock").into_iter().map(|at| source.violation(at, message)));
+    }
+    if is_in(DELETING_MODULES) {
+        let message = "unconfirmed time in a module that deletes: use NodeContext::confirmed_time";
+        let calls = UNCONFIRMED_TIMES.iter().flat_map(|call| code.match_indices(call));
+        found.extend(calls.map(|(at, _)| source.violation(at, message)));
+    }
+    found
 }
 
 /// Requires a module comment at the top of every file.
@@ -942,6 +975,13 @@ mod checker {
     fn only_placement_modules_may_query_the_ring() {
         check("node/a.rs", "fn f() { layout.preference_list(p) }", &["preference_list outside"]);
         check("cluster/tables/replica/replica_set.rs", "fn f() { layout.owned_by(node, 3) }", &[]);
+    }
+
+    #[test]
+    fn the_system_clock_and_deletions_by_unconfirmed_time_are_reported() {
+        check("blob/a.rs", "fn f() { OsClock::new() }", &["OsClock inside a node"]);
+        check("topology/healing/write_off.rs", "fn f() { clock.wall() }", &["unconfirmed time"]);
+        check("blob/a.rs", "fn f() { clock.wall() }", &[]);
     }
 
     #[test]

@@ -247,7 +247,7 @@ impl LostWrites {
     ) -> Result<(), ReplicationError> {
         let mut listed = self.listed(conflict_row)?;
         listed.sort_by_key(|(_, lost)| std::cmp::Reverse(lost.stamp));
-        let now = self.context.clock.wall();
+        let now = self.context.confirmed_time().get();
         for (at, (key, lost)) in listed.iter().enumerate() {
             if at + 1 >= PER_KEY_MAX || lost.is_expired(now) {
                 batch.delete(Family::Conflicts, key.clone());
@@ -320,7 +320,7 @@ impl LostWrites {
 
     /// Returns the keys of one batch of expired entries, starting at `start`.
     async fn expired_keys(&self, start: Vec<u8>) -> Result<Vec<Bytes>, StoreError> {
-        let now = self.context.clock.wall();
+        let now = self.context.confirmed_time().get();
         let range = KeyRange { start, end: None };
         self.rows
             .scan_with(move |meta| {

@@ -1,5 +1,5 @@
-//! The `quorate cluster` command, which initializes a new cluster, and exports or imports its
-//! registry.
+//! The `quorate cluster` command, which initializes a new cluster, confirms its time, and exports
+//! or imports its registry.
 
 use std::convert::Infallible;
 use std::io::Write;
@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use clap::Subcommand;
 
-use quorate_admin::admin_api::{ClusterStatus, InitReport, InitRequest, endpoints};
+use quorate_admin::admin_api::{
+    ClusterStatus, ConfirmTimeRequest, InitReport, InitRequest, TimeReport, endpoints,
+};
 use quorate_base::env::{Clock, OsClock};
 use quorate_cluster::membership::Liveness;
 
@@ -34,6 +36,15 @@ pub(super) enum ClusterCommand {
         #[arg(long, value_name = "SECONDS", default_value_t = 60)]
         wait: u32,
     },
+    /// Trust a node's clock after a jump or a long downtime, and resume automatic deletions
+    ///
+    /// Run this command against the node for which 'quorate status' reports TIME_UNCONFIRMED. It
+    /// fails if that node's clock differs from this machine's clock by more than a minute.
+    ConfirmTime {
+        /// Accept that everything that has expired by the node's clock is deleted
+        #[arg(long)]
+        force: bool,
+    },
     /// Save the buckets, settings, identities, targets and encryption keys to one encrypted file
     ///
     /// The file contains no objects. All nodes keep running.
@@ -53,6 +64,11 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     let (expect, wait) = match command {
         ClusterCommand::Init { expect, wait } => (expect, wait),
+        ClusterCommand::ConfirmTime { force } => {
+            let request = ConfirmTimeRequest { now_unix_ms: OsClock::new().wall().0, force };
+            let report = admin.call(endpoints::CONFIRM_TIME, [], &request).await?;
+            return Report::formatted(output, &report, render_time_report);
+        }
         ClusterCommand::Export(args) => return export::export(admin, args, output).await,
         ClusterCommand::Import(args) => return export::import(admin, args, output).await,
     };
@@ -102,6 +118,13 @@ pub(super) fn request_timeout(command: &ClusterCommand) -> Duration {
     let ClusterCommand::Init { wait, .. } = command else { return TRANSFER_TIMEOUT };
     // The nodes need extra time to sync the layout to disk after they have discovered each other.
     Duration::from_secs(u64::from(*wait) + 30)
+}
+
+fn render_time_report(TimeReport { node, confirmed, .. }: &TimeReport) -> String {
+    match confirmed {
+        true => format!("The time of node {node} is confirmed, and automatic deletions run.\n"),
+        false => format!("Node {node} uses its clock. Deletions resume when a peer agrees.\n"),
+    }
 }
 
 fn render_init_report(report: &InitReport) -> String {

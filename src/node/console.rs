@@ -8,7 +8,6 @@ use futures_util::FutureExt;
 use quorate_access::audit::Recorder;
 use quorate_access::identity_providers::Federation;
 use quorate_admin::console::{Api, Console, ConsoleConfig, S3Ports};
-use quorate_cluster::membership::AgreedClock;
 
 use super::config::Config;
 use super::start::Node;
@@ -52,10 +51,7 @@ pub(super) fn handlers(
             https: config.s3.tls_listen.map(|address| address.port()),
         },
         region: config.s3.region.clone().unwrap_or_else(|| DEFAULT_REGION.to_owned()),
-        clock: Arc::new(AgreedClock {
-            own: Arc::clone(&node.environment().clock),
-            peers: Arc::clone(&node.coordinator.context().clocks),
-        }),
+        clock: node.coordinator.context().time().for_clients(),
         entropy: Arc::clone(&node.environment().entropy),
     })
     .with_kv(kv)

@@ -14,7 +14,6 @@ use quorate_admin::minio_admin::MinioAdminFrontend;
 use quorate_api::kv::{KvConfig, KvFrontend};
 use quorate_api::s3::{ConsolePorts, Health, S3Config, S3Frontend};
 use quorate_base::env::Clock;
-use quorate_cluster::membership::AgreedClock;
 use quorate_network::client::outbound::boxed_body;
 use quorate_network::http::Limits;
 use quorate_sync::sites::Sites;
@@ -54,10 +53,7 @@ impl S3Port {
             node.registry().create_private_buckets();
         }
         let entropy = &node.environment().entropy;
-        let clock: Arc<dyn Clock> = Arc::new(AgreedClock {
-            own: Arc::clone(&node.environment().clock),
-            peers: Arc::clone(&node.coordinator.context().clocks),
-        });
+        let clock: Arc<dyn Clock> = node.coordinator.context().time().for_clients();
         let frontend = S3Frontend::new(
             node.catalog.clone(),
             S3Config {

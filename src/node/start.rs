@@ -17,7 +17,7 @@ use quorate_catalog::{
     ClassSettings, GcSettings, StorageClasses,
 };
 use quorate_cluster::membership::{
-    Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipEnvironment,
+    ClusterClock, Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipEnvironment,
     MembershipState, initial_facts,
 };
 use quorate_cluster::tables::{
@@ -182,7 +182,7 @@ impl StoredState {
     /// # Errors
     /// Returns [`StartError::Identity`] if the data directory is corrupt, full, read-only, or older
     /// than the one that the peers last saw.
-    pub async fn lay(environment: NodeEnvironment) -> Result<Self, StartError> {
+    pub async fn lay(mut environment: NodeEnvironment) -> Result<Self, StartError> {
         let (disk, entropy) = (Arc::clone(&environment.disk), Arc::clone(&environment.entropy));
         let identity = blocking(&environment.tasks, move || Identity::start(&disk, &*entropy))
             .await
@@ -195,6 +195,9 @@ impl StoredState {
             log::warn!(%error, "failed to record the boot count for the segment totals");
         }
         let holder = LayoutHolder::open(Arc::clone(&environment.meta))?;
+        let time = ClusterClock::open(environment.clock, &*environment.meta, &holder)?;
+        // From here on, no component can read the system clock by accident.
+        environment.clock = Arc::clone(&time) as Arc<dyn Clock>;
         let highest = environment
             .meta
             .get(Family::Local, HYBRID_TIME_KEY)?
@@ -202,15 +205,11 @@ impl StoredState {
         // After a restart, the node may reuse an HLC timestamp that it assigned but did not store.
         // The two writes still have different dots (unique write identifiers).
         let initial_time = highest.unwrap_or_default();
-        let context = NodeContext::new(
+        let context = NodeContext::with_time(
             identity.node,
             identity.boot,
             initial_time,
-            (
-                Arc::clone(&environment.clock),
-                Arc::clone(&environment.entropy),
-                Arc::clone(&environment.tasks),
-            ),
+            (time, Arc::clone(&environment.entropy), Arc::clone(&environment.tasks)),
         );
         let membership_state = MembershipState::open(
             &environment.meta,
@@ -300,6 +299,15 @@ impl Node {
         &self.seams
     }
 
+    /// Waits briefly for the time of the peers, so that the first clients of a restarted member do
+    /// not depend on its system clock.
+    pub(super) async fn await_cluster_time(&self) {
+        let time = self.coordinator.context().time();
+        while time.is_starting() && self.membership.holder().current().is_some() {
+            time.sleep(Duration::from_millis(20)).await;
+        }
+    }
+
     /// Starts the worker that deletes the expired keys of the key-value API.
     pub fn start_key_expiry(&self) {
         self.workers.start([self.catalog.expiry_worker()]);
@@ -351,6 +359,7 @@ impl Node {
         let repair = Repair::open(coordinator.clone(), hints.clone(), settings.repair, factors)?;
         let for_membership = environment.for_membership(Arc::clone(&transport), gossip);
         let membership = Membership::new(for_membership, identity, holder, membership_state);
+        membership.keep_time(coordinator.context().time(), &environment.meta);
         registry.rely_on(&repair);
         let topology = Topology::new(&registry, &blobs, &repair, &hints, &membership);
         topology.rely_on_reencoder(Arc::new(catalog.clone()));

@@ -53,6 +53,7 @@ fn requests_and_responses() {
             MembershipReply::Refused { reason: "why".to_owned() },
             MembershipReply::Clock {
                 wall: UnixMillis(7),
+                time: Some(UnixMillis(8)),
                 remembered: Some(IncarnationRecord::default()),
             },
             MembershipReply::Was { recollection: lookup },

@@ -36,7 +36,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("HTTP listeners", &["http_"]),
     (
         "Node and background workers",
-        &["started_", "draining", "config_", "memory_", "worker_", "job_"],
+        &["started_", "time_", "draining", "config_", "memory_", "worker_", "job_"],
     ),
     (
         "Membership and rebalancing",

@@ -58,6 +58,7 @@ use super::secret::{SecretChange, SecretReport};
 use super::settings::{NodeDiagnostics, ReloadReport, SettingsReport};
 use super::sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitation};
 use super::targets::{TargetChange, TargetReport, TargetTest};
+use super::time::{ConfirmTimeRequest, TimeReport};
 use super::upgrade::{FinalizeRequest, UpgradeReport};
 use super::workers::WorkersReport;
 
@@ -93,6 +94,8 @@ endpoints! {
     "cluster" {
         /// Initialize the cluster by creating its first layout.
         INIT: POST "/v1/cluster/init", Body<InitRequest> => OK InitReport;
+        /// Trust the system clock of this node, if its time is not confirmed.
+        CONFIRM_TIME: POST "/v1/cluster/confirm-time", Body<ConfirmTimeRequest> => OK TimeReport;
         /// Get the health of the cluster and the status of its nodes.
         STATUS: GET "/v1/status", () => OK ClusterStatus;
         /// Get each node's share of the ring.

@@ -42,6 +42,7 @@ mod secret;
 mod settings;
 mod sites;
 mod targets;
+mod time;
 mod upgrade;
 mod workers;
 
@@ -115,6 +116,7 @@ pub use sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvitat
 pub use targets::{
     TargetChange, TargetControl, TargetInfo, TargetReport, TargetRequest, TargetTest, TargetUse,
 };
+pub use time::{ConfirmTimeRequest, TimeReport};
 pub use upgrade::{FinalizeRequest, MemberRelease, UpgradeReport, UpgradeStage};
 pub use workers::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
 

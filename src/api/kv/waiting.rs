@@ -429,6 +429,10 @@ impl WaitingReads {
         let Some(expires) = expires else { return std::future::pending().await };
         let millis = expires.0.saturating_sub(self.catalog.kv().now().0);
         self.clock().sleep(Duration::from_millis(millis.saturating_add(1))).await;
+        // A value outlives its expiry time while deletions are paused, and must not be read in a loop.
+        if self.catalog.coordinator().context().time().confirmed().is_err() {
+            self.clock().sleep(Duration::from_secs(1)).await;
+        }
     }
 
     /// Waits for `delay`, and then for a turn among the polls of this node.

@@ -39,7 +39,8 @@ pub trait Clock: Send + Sync + 'static {
     /// Returns the monotonic time, for deadlines and measurements.
     fn monotonic(&self) -> Monotonic;
 
-    /// Returns the wall-clock time, for HLC timestamps and display.
+    /// Returns the wall-clock time, for HLC timestamps and display. Inside a running node, this is
+    /// cluster time.
     fn wall(&self) -> UnixMillis;
 
     /// Sleeps until `deadline`. Completes immediately if that time has passed.

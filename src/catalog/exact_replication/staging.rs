@@ -103,7 +103,7 @@ impl ReplicaReceiver<'_> {
     ) -> Result<Option<UploadId>, ReplicaError> {
         let [uploads, _] = uploads_of_key(key.as_bytes());
         let prefix: Bytes = [&uploads[..], &[0; TIME_BYTES]].concat().into();
-        let now = self.catalog.coordinator.context().time_of_day();
+        let now = self.catalog.coordinator.context().confirmed_time().get();
         let mut from = Some(prefix.clone());
         while let Some(start) = from {
             let query = ScanQuery {

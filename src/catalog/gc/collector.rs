@@ -232,7 +232,7 @@ impl GarbageCollector {
         if agenda.collect_changes() {
             self.catalog.await_announced().await;
         }
-        let now = || self.catalog.coordinator.context().time_of_day().0;
+        let now = || self.catalog.coordinator.context().confirmed_time().get().0;
         let (mut from, mut scan_time) = (Vec::new(), Duration::ZERO);
         while let Some(page) = agenda.next_due(from, now()) {
             let started_at = clock.monotonic();
@@ -305,9 +305,7 @@ impl GarbageCollector {
         rows: Vec<(GcEntryKey, Bytes)>,
         delays @ GcDelays { grace, full_grace, .. }: GcDelays,
     ) -> Result<Vec<DueEntries>, CatalogError> {
-        // Use the time that was checked against the clocks of peers. With a fast local clock, this
-        // node could free extents that unreachable replicas still reference.
-        let now = self.catalog.coordinator.context().time_of_day().0;
+        let now = self.catalog.coordinator.context().confirmed_time().get().0;
         let layout = self.catalog.coordinator.layout()?;
         let (mut due, mut manifests) = (Vec::<DueEntries>::new(), QueuedManifests::default());
         for (name, value) in rows {

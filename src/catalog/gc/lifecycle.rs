@@ -20,8 +20,7 @@
 //! - *A version is locked.* The version is retained, and is due again when its lock ends.
 //! - *A replication target has not received a version.* The version is retained, as in S3.
 //! - *A site with a copy is unreachable.* Expirations wait for it (`site_consent`).
-//! - *This node's clock is ahead.* The worker uses a time that was checked against the clocks of
-//!   its peers (`NodeContext::time_of_day`).
+//! - *This node's time is not confirmed.* The worker applies no rule.
 //! - *A segment has no quorum, or an action fails.* The scan continues with the remaining segments
 //!   and actions, and the next scan retries.
 //! - *A key has many expired versions.* They are deleted one at a time, so a client write waits for
@@ -45,6 +44,7 @@ use crate::write_context::WriteContext;
 use quorate_base::env::{UnixMillis, log, metrics, probe};
 use quorate_base::ring::{Partition, ShardSegment};
 use quorate_base::types::{BucketId, Key};
+use quorate_cluster::membership::ConfirmedTime;
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::lifecycle::{
@@ -220,7 +220,7 @@ impl GarbageCollector {
             else {
                 break;
             };
-            let now = self.catalog.coordinator.context().time_of_day();
+            let Ok(now) = self.catalog.coordinator.context().time().confirmed() else { return };
             let ranked = self.list_due(&bucket, &mut listings, obstacles).await;
             Box::pin(self.apply_to_versions(&bucket, ranked, (now, day), obstacles)).await;
             self.catalog.yield_to_clients().await;
@@ -271,9 +271,10 @@ impl GarbageCollector {
         &self,
         bucket: &BucketRecord,
         ranked: Vec<(ListedVersion, VersionPosition)>,
-        (now, day): (UnixMillis, Duration),
+        (now, day): (ConfirmedTime, Duration),
         Obstacles { postponed, .. }: &mut Obstacles,
     ) {
+        let now = now.get();
         let is_due = |version: &_| is_due_to_expire(bucket, version, (now, day));
         let (mut due, retained): (Vec<_>, Vec<_>) = ranked.into_iter().partition(is_due);
         let Ok(layout) = self.catalog.coordinator.layout() else { return };
@@ -394,7 +395,7 @@ impl GarbageCollector {
         };
         loop {
             let Some(bucket) = self.bucket_with_rules(bucket) else { return Ok(()) };
-            let now = self.catalog.coordinator.context().time_of_day();
+            let now = self.catalog.coordinator.context().confirmed_time().get();
             let rules = &bucket.settings.lifecycle;
             if !rules.iter().any(|rule| rule.enabled && rule.abort_uploads.is_some()) {
                 return Ok(());

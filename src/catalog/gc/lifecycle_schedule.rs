@@ -244,7 +244,7 @@ impl LifecycleWorker {
     /// Applies the rules to the due keys for which this node is responsible.
     async fn apply_due(&self) -> Result<(), CatalogError> {
         let (catalog, mut obstacles) = (&self.gc.catalog, Obstacles::default());
-        let now = catalog.coordinator.context().time_of_day().0;
+        let now = catalog.coordinator.context().confirmed_time().get().0;
         let end = [DUE, &now.saturating_add(1).to_be_bytes()].concat();
         let mut cursor =
             IndexCursor::new(KeyRange { start: DUE.to_vec(), end: Some(end) }, Pace::FULL);

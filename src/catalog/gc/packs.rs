@@ -290,7 +290,7 @@ impl PackCollector {
             grace,
             settings,
             may_repack,
-            now: catalog.coordinator.context().time_of_day().0,
+            now: catalog.coordinator.context().confirmed_time().get().0,
         }
     }
 

@@ -31,7 +31,6 @@ use crate::records::{
 use crate::row_keys::{part_row, upload_row};
 use crate::rows::{BodyLocation, UploadKind, UploadRow, UploadState};
 use crate::site_access::check_client_write;
-use crate::versions::CLOCK_SKEW_MAX;
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::{Salt, WrappingKey};
 use quorate_base::codec::decode_format;
@@ -100,7 +99,7 @@ impl Uploads<'_> {
         let context = self.catalog.coordinator.context();
         let initiated = context.clock.wall();
         // The ID starts with a timestamp in milliseconds, so that the uploads of a key sort by
-        // creation time. The time is checked against the clocks of peers, because no version
+        // creation time. The time errs early, because no version
         // completed from the upload may appear older than the ID.
         let mut id = context.entropy.next_id();
         id[..6].copy_from_slice(&context.time_of_day().0.to_be_bytes()[2..]);
@@ -235,9 +234,8 @@ impl Uploads<'_> {
         body: &mut dyn BodySource,
     ) -> Result<UncommittedPart, CatalogError> {
         let _body_permit = self.catalog.bodies.try_acquire()?;
-        // Another node's clock will timestamp the version, so this node's clock must not be far
-        // ahead.
-        self.catalog.coordinator.context().check_clock_lead(CLOCK_SKEW_MAX / 2)?;
+        // Another node may timestamp the version, which must not appear older than its parts.
+        self.catalog.coordinator.context().check_clock()?;
         let started_at = self.catalog.coordinator.context().start_time();
         // Parts of any size are stored as standalone extents, so that a completion only has to
         // reference them.

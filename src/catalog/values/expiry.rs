@@ -123,7 +123,10 @@ impl Catalog {
 impl Reclaimer {
     /// Handles one page of the entries that are due. Returns whether more entries are due.
     async fn step(&mut self) -> Result<bool, CatalogError> {
-        let now = self.catalog.kv().now();
+        let Ok(now) = self.catalog.coordinator.context().time().confirmed() else {
+            return Ok(false);
+        };
+        let now = now.get();
         let end = position(now);
         let range =
             KeyRange { start: self.cursor.clone().min(end.clone()), end: Some(end.clone()) };

@@ -22,10 +22,15 @@ pub struct KvStore<'a> {
 }
 
 impl KvStore<'_> {
-    /// Returns the time with which this node compares expiry times.
+    /// Returns the time from which remaining lifetimes are reported.
     #[doc(hidden)]
     pub fn now(self) -> UnixMillis {
         self.coordinator.context().time_of_day()
+    }
+
+    /// Returns the time by which values count as expired.
+    pub(super) fn expiry_time(self) -> UnixMillis {
+        self.coordinator.context().confirmed_time().get()
     }
 
     /// Returns whether every member can read lifetimes and replicated entries.

@@ -230,7 +230,7 @@ impl KvStore<'_> {
         };
         let key = Key::new(sort.clone())
             .map_err(|error| CatalogError::Internal { reason: error.to_string() })?;
-        let (mut record, mut now) = (KeyRecord::decode(table, record)?, self.now());
+        let (mut record, mut now) = (KeyRecord::decode(table, record)?, self.expiry_time());
         let live = record.live(now);
         if live.is_empty() || (listing.has_values && live.iter().any(|it| it.value.bytes.is_none()))
         {
@@ -260,7 +260,7 @@ impl KvStore<'_> {
             let (records, next) = self.scan_records(bucket, "", start, Level::Strict).await?;
             for (key, record) in records {
                 if let KeyRecord::Siblings(row) = &record
-                    && record.live(self.now()).is_empty()
+                    && record.live(self.expiry_time()).is_empty()
                 {
                     self.delete_expired((bucket, &key), row, Level::Strict).await?;
                 }

@@ -19,6 +19,7 @@ use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::{UnixMillis, probe};
 use quorate_base::types::{Key, boxed_future};
+use quorate_cluster::membership::ConfirmedTime;
 use quorate_cluster::tables::{
     ChangeOutcome, Level, NewRow, OperationKind, Outcome, PaxosOperation, PaxosReceipt, ReadDetail,
     ReplicationError, Resolution, ServiceLevel, era_of,
@@ -121,8 +122,8 @@ fn evaluate(
     }
 }
 
-fn has_expired(row: Option<&RegisterRow>, now: UnixMillis) -> bool {
-    row.and_then(|row| row.value.as_ref()).is_some_and(|value| value.is_expired(now))
+fn has_expired(row: Option<&RegisterRow>, now: ConfirmedTime) -> bool {
+    row.and_then(|row| row.value.as_ref()).is_some_and(|value| value.is_expired(now.get()))
         && !is_planted(Mutation::ExpiryNotRecorded)
 }
 
@@ -145,21 +146,22 @@ impl KvStore<'_> {
         let (row, n) = (register_row(name.0, name.1), usize::from(name.0.n));
         let receipt = self.coordinator.read(&row, n, Level::Strong, ReadDetail::Record).await;
         let receipt = receipt.map_err(slow_down_if_preempted)?;
-        let mut current =
+        let mut current: Option<RegisterRow> =
             receipt.record.as_ref().map(|record| decode_format(record)).transpose()?;
-        let now = self.now();
+        let expiry = || current.as_ref()?.value.as_ref()?.expires();
+        let now = self.coordinator.context().time_for_read(expiry)?;
         if has_expired(current.as_ref(), now) {
             current = match boxed_future(|| self.delete_if_expired(name, now)).await? {
                 RoundResult::Written((row, _)) | RoundResult::Refused((), row) => row,
             };
         }
-        Ok((current, receipt.served, now))
+        Ok((current, receipt.served, now.get()))
     }
 
     async fn delete_if_expired(
         self,
         name: KeyInBucket<'_>,
-        now: UnixMillis,
+        now: ConfirmedTime,
     ) -> Result<RoundResult<()>, CatalogError> {
         probe::sometimes("a request deletes an expired register");
         let delete =
@@ -208,8 +210,8 @@ impl KvStore<'_> {
         write: KvWrite,
         new: NewValue,
     ) -> Result<ServedRow, KvWriteError> {
-        let now = self.now();
-        let update = move |row: Option<&RegisterRow>| evaluate((&write, &new), row, now);
+        let now = self.coordinator.context().confirmed_time();
+        let update = move |row: Option<&RegisterRow>| evaluate((&write, &new), row, now.get());
         let (why, standing) =
             match self.change_register(name, &ChangeSource::Client, update).await? {
                 RoundResult::Written(written) => return Ok(written),

@@ -58,7 +58,8 @@ impl KvStore<'_> {
         level: Level,
     ) -> Result<(Option<KvRow>, ServiceLevel, UnixMillis), CatalogError> {
         let (mut row, served) = self.read_sibling_row(name, level).await?;
-        let now = self.now();
+        let expiry = || row.as_ref()?.live(UnixMillis(0)).filter_map(|it| it.expires).min();
+        let now = self.coordinator.context().time_for_read(expiry)?.get();
         if let Some(row) = row.as_mut().filter(|row| has_only_expired(row, now))
             && !is_planted(Mutation::ExpiryNotRecorded)
             && Box::pin(self.confirm_expiry(name, row, now)).await
@@ -75,7 +76,7 @@ impl KvStore<'_> {
         self,
         name: KeyInBucket<'_>,
     ) -> Result<(), CatalogError> {
-        let (begun, now, level) = (self.start(), self.now(), Level::Strict);
+        let (begun, now, level) = (self.start(), self.expiry_time(), Level::Strict);
         let Some(mut row) = self.read_sibling_row(name, level).await?.0 else { return Ok(()) };
         for site in unconfirmed_sites(name.0, &row, now) {
             Box::pin(self.queue_entry(name.0, name.1, site)).await?;

@@ -143,7 +143,7 @@ impl KvStore<'_> {
         let Ok((Some(row), _)) = self.read_sibling_row(name, write.level).await else {
             return Ok(None);
         };
-        let now = self.now();
+        let now = self.expiry_time();
         let plaintext = |value| self.decrypt_value(name.0, name.1, value).ok();
         let is_copy = |new: &KvValue, old: &KvValue| {
             (old.kind(), old.content_type()) == (KvType::Bytes, new.content_type())
@@ -190,7 +190,7 @@ impl KvStore<'_> {
             }
             Ok((row, _, now)) => (row, now),
             // A write can succeed on fallback nodes, although a read needs a replica.
-            Err(CatalogError::Unavailable { .. }) if !needs_read => (None, self.now()),
+            Err(CatalogError::Unavailable { .. }) if !needs_read => (None, self.expiry_time()),
             Err(CatalogError::Unavailable { reason, .. }) => {
                 let outcome = Outcome::None;
                 return Err(CatalogError::Unavailable { outcome, reason }.into());

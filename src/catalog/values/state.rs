@@ -231,7 +231,7 @@ impl KvStore<'_> {
     ) -> Result<KvState, CatalogError> {
         let latest = record.live(UnixMillis(0)).into_iter().max_by_key(|live| live.stamp);
         let before_expiry = latest.and_then(|it| it.expires).map(|it| it.0.saturating_sub(1));
-        let now = UnixMillis(self.now().0.min(before_expiry.unwrap_or(u64::MAX)));
+        let now = UnixMillis(self.expiry_time().0.min(before_expiry.unwrap_or(u64::MAX)));
         self.state_of(name, record, (now, served)).map_err(|error| CatalogError::Unavailable {
             outcome: Outcome::Unknown,
             reason: format!("the write succeeded, but its result cannot be read: {error}"),

@@ -195,7 +195,7 @@ impl KvStore<'_> {
             return Err(KvWriteError::NotReplicated);
         }
         check_client_write(bucket)?;
-        let attributes = self.attributes_of(&write)?;
+        let attributes = self.attributes_of(&write).await?;
         let is_limited = write.change != KvChange::Delete
             && (!bucket.settings.quota.is_none()
                 || self.registry.quota_of(&bucket.owner).is_some());
@@ -216,7 +216,7 @@ impl KvStore<'_> {
     }
 
     /// Returns the attributes of the values that `write` stores.
-    fn attributes_of(self, write: &KvWrite) -> Result<Attributes, CatalogError> {
+    async fn attributes_of(self, write: &KvWrite) -> Result<Attributes, CatalogError> {
         let kind = write.change.kind();
         if kind != KvType::Bytes || write.ttl.is_some() {
             self.registry.require_outbox_support("expiring values, counters and sets")?;
@@ -229,13 +229,12 @@ impl KvStore<'_> {
             }
             _ => None,
         };
-        let expires = write.ttl.map(|ttl| {
+        let mut expires = None;
+        if let Some(ttl) = write.ttl {
             let millis = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
-            // The time for comparisons errs on the early side, which would shorten a lease here.
-            let node = self.coordinator.context();
-            let start = node.clocks.agreed(node.clock.wall(), node.clock.monotonic());
-            UnixMillis(start.0.saturating_add(millis))
-        });
+            let start = self.coordinator.context().period_start().await?;
+            expires = Some(UnixMillis(start.0.saturating_add(millis)));
+        }
         Ok(Attributes { kind, content_type: content_type.cloned(), expires, lifetimes: Vec::new() })
     }
 
@@ -249,7 +248,8 @@ impl KvStore<'_> {
     ) -> Result<Option<QuotaReservation>, CatalogError> {
         // If the read fails, the write is charged in full.
         let record = self.read_record((bucket, key), write.level).await.ok();
-        let live = record.as_ref().map(|(record, _)| record.live(self.now())).unwrap_or_default();
+        let live =
+            record.as_ref().map(|(record, _)| record.live(self.expiry_time())).unwrap_or_default();
         // With both `If-Match` and a context, only the context selects the siblings to replace.
         let replaces_all = bucket.settings.kv == KvMode::Strong
             || (write.conditions.if_match.is_some() && write.context().is_none());

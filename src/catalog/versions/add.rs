@@ -128,10 +128,11 @@ impl Catalog {
         pending.previous_order = version_state.name.order;
         let expected_write = current.map(|row| row.version.first_order());
         let update = Arc::clone(update);
-        // Use the local clock, not the time that was checked against the clocks of peers. A single
-        // peer with a slow clock would make retention end too early.
-        let (rule, now) =
-            (bucket.lock.unwrap_or_default(), self.coordinator.context().clock.wall());
+        let (rule, context) = (bucket.lock.unwrap_or_default(), self.coordinator.context());
+        let now = match rule.default {
+            Some(_) => context.period_start().await?,
+            None => context.clock.wall(),
+        };
         let successor = move |current: Option<&ObjectRow>, inline: &Bytes| {
             let mut new = update(current, inline)?;
             if let Some(object) = &mut new.object {

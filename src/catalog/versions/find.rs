@@ -28,7 +28,7 @@ const LOOKUPS_MAX: usize = 16;
 
 /// The assumed limit on how far ahead a node's clock was when the node created an upload or stored
 /// one of its parts.
-pub(crate) const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3600);
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(3600);
 
 /// Returns a lower bound on the time of any version completed from `upload`, derived from the
 /// timestamp in the upload ID.

@@ -58,5 +58,5 @@ pub use remove::{DeletionRequest, DeletionResult};
 pub(super) use add::OutgoingVersion;
 pub(super) use amend::UpdateObjectFn;
 pub(super) use cursor::VersionCursor;
-pub(super) use find::{CLOCK_SKEW_MAX, FoundVersion, earliest_version_time, minus_clock_skew};
+pub(super) use find::{FoundVersion, earliest_version_time, minus_clock_skew};
 pub(super) use rows::{VersionUpdate, version_row};

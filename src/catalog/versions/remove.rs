@@ -113,19 +113,15 @@ impl Catalog {
         }
     }
 
-    /// Returns the time against which retention periods are checked. Until another member's clock
-    /// is known, it returns zero so that no retention expires, because this node's clock may be
-    /// ahead.
+    /// Returns the time against which retention periods are checked. It is zero while the time is
+    /// not confirmed, so that no retention expires.
     ///
     /// # Errors
     /// Returns an error if the cluster has no layout yet.
     #[doc(hidden)]
     pub fn time_for_locks(&self) -> Result<UnixMillis, CatalogError> {
-        let context = self.coordinator.context();
-        let is_alone = self.coordinator.layout()?.members().len() < 2;
-        let is_known = is_alone || context.clocks.is_heard(context.clock.monotonic());
-        let is_trusted = is_known || is_planted(Mutation::BelieveOwnClock);
-        Ok(if is_trusted { context.time_of_day() } else { UnixMillis(0) })
+        self.coordinator.layout()?;
+        Ok(self.coordinator.context().confirmed_time().get())
     }
 
     async fn try_to_remove(

@@ -8,8 +8,8 @@
 //! has it, and fetches it from that peer.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -34,6 +34,7 @@ use super::layout_sync::LayoutPush;
 pub(super) use super::messages::{MembershipReply, MembershipRequest};
 use super::rebuild_approval::RebuildApprovals;
 use super::state::MembershipState;
+use super::timekeeping::Timekeeper;
 
 /// The RPC service ID for membership requests.
 pub const MEMBERSHIP_SERVICE: ServiceId = ServiceId(1);
@@ -69,6 +70,7 @@ pub struct Membership {
     pub(super) identity: Mutex<Identity>,
     pub(super) holder: Arc<LayoutHolder>,
     pub(super) state: MembershipState,
+    pub(super) timekeeper: OnceLock<Timekeeper>,
     /// The reason why this node must stop, once one is found.
     pub(super) stop_reason: watch::Sender<Option<String>>,
     /// The peers that have confirmed, since this node started, that this node's data directory was
@@ -107,6 +109,7 @@ impl Membership {
             identity: Mutex::new(identity),
             holder,
             state,
+            timekeeper: OnceLock::new(),
             stop_reason: watch::channel(None).0,
             confirmers: Mutex::default(),
             confirmed: watch::channel(false).0,
@@ -435,10 +438,11 @@ impl Membership {
                 let timeout = Duration::from_millis(patience_millis).min(PROPOSAL_TIMEOUT_MAX);
                 self.propose(expected, partitions, timeout).await
             }
-            MembershipRequest::Clock { about } => MembershipReply::Clock {
-                wall: self.env.clock.wall(),
-                remembered: self.state.book.get(about).map(|record| record.lives),
-            },
+            MembershipRequest::Clock { about } => {
+                let (wall, time) = self.time_vote();
+                let remembered = self.state.book.get(about).map(|record| record.lives);
+                MembershipReply::Clock { wall, time, remembered }
+            }
             MembershipRequest::WhoWas { name, address } => {
                 MembershipReply::Was { recollection: self.look_up_member(&name, address) }
             }

@@ -1,5 +1,5 @@
-//! Clock skew detection, which compares this node's wall clock with the median of its peers'
-//! clocks.
+//! The offsets between the system clocks of this node and its peers, which the status reports. The
+//! time that a node uses comes from `cluster_clock`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,8 +11,7 @@ use parking_lot::RwLock;
 use quorate_base::env::{Clock, Monotonic, UnixMillis};
 use quorate_base::types::NodeId;
 
-/// The maximum tolerated offset from the peers' median. A node with a larger offset does not
-/// coordinate sloppy writes.
+/// The largest difference between two clocks that agree.
 pub const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(5);
 /// The minimum number of peers needed to conclude that this node's clock is wrong.
 const PEERS_MIN: usize = 2;
@@ -136,7 +135,7 @@ impl PeerClocks {
         median.filter(|_| peers >= PEERS_MIN).map(|median| (median, peers))
     }
 
-    /// Checks that the local clock is accurate enough to timestamp sloppy writes.
+    /// Checks that the local clock agrees with the peers' median.
     ///
     /// # Errors
     /// Returns [`ClockFault`] if the offset from the peers' median exceeds [`CLOCK_OFFSET_MAX`].
@@ -152,8 +151,7 @@ impl PeerClocks {
     }
 }
 
-/// A clock that uses the peers' median wall time while the local clock is wrong. Client signatures
-/// are validated against it.
+/// A clock that uses the peers' median wall time while the local clock is wrong.
 pub struct AgreedClock {
     /// The local clock.
     pub own: Arc<dyn Clock>,

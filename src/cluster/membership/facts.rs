@@ -96,6 +96,8 @@ pub fn out_revisions(facts: &BTreeMap<String, String>) -> BTreeMap<NodeId, u32> 
 /// The node's count of objects that would not survive the loss of a zone. Releases that cannot
 /// re-encode objects do not publish this fact.
 pub const ZONE_UNSAFE: &str = "zone_unsafe";
+/// The reason why the node's time is not confirmed, as a verb phrase. It is empty if there is none.
+pub const TIME_FAULT: &str = "time_fault";
 /// The fault of the node's audit log, as a verb phrase. The value is empty if there is no fault.
 pub const AUDIT_FAULT: &str = "audit_fault";
 /// The name of a bucket in which the node's packer keeps failing. Otherwise, the value is empty.

@@ -66,7 +66,11 @@ pub(super) enum MembershipReply {
         reason: String,
     },
     Clock {
+        /// The time of the system clock.
         wall: UnixMillis,
+        /// The cluster time, if the members have agreed on one. Earlier releases ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        time: Option<UnixMillis>,
         remembered: Option<IncarnationRecord>,
     },
     Was {

@@ -15,6 +15,7 @@ mod bootstrap;
 mod bootstrap_error;
 mod chitchat_gossip;
 mod clocks;
+mod cluster_clock;
 mod conflicts;
 pub mod facts;
 mod gossip;
@@ -28,6 +29,8 @@ mod peer_checks;
 mod rebuild_approval;
 mod rejoin;
 mod state;
+mod time_agreement;
+mod timekeeping;
 
 pub use address_book::{AddressBook, LivenessMarkerStore, PeerRecord};
 pub use bootstrap::{
@@ -36,6 +39,7 @@ pub use bootstrap::{
 pub use bootstrap_error::{BootstrapError, MEMBERS_MAX};
 pub use chitchat_gossip::{ChitchatGossip, GossipConfig, GossipError};
 pub use clocks::{AgreedClock, CLOCK_OFFSET_MAX, ClockFault, PeerClocks};
+pub use cluster_clock::{ClusterClock, ConfirmedTime, TimeFault};
 pub use conflicts::{NodeConflict, find_node_conflict};
 pub use gossip::{Gossip, Liveness, PeerState};
 pub use identity::{IDENTITY_FILE, Identity, IdentityError};

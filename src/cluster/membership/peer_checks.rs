@@ -56,7 +56,9 @@ impl Membership {
         let peers = self.env.gossip.peers();
         self.log_foreign_nodes(&peers);
         let up = peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up);
+        let started = self.env.clock.monotonic();
         let responses = join_all(up.map(|peer| self.read_clock(me, peer))).await;
+        self.agree_on_time(started).await;
         // Check the peers' records of this node first, because publishing a new marker would change
         // those records.
         let mut responses = responses.into_iter().flatten();
@@ -81,14 +83,15 @@ impl Membership {
         peer: &PeerState,
     ) -> Option<(PeerState, Option<IncarnationRecord>)> {
         let clock = &self.env.clock;
-        let sent = (clock.wall(), clock.monotonic());
+        let sent = (self.time_vote().0, clock.monotonic());
         let deadline = deadline_in(&**clock, CLOCK_READ_TIMEOUT);
         let request = MembershipRequest::Clock { about: me };
-        let MembershipReply::Clock { wall, remembered } =
+        let MembershipReply::Clock { wall, time, remembered } =
             self.call_with_deadline(peer.node, &request, deadline).await.ok()?
         else {
             return None;
         };
+        self.note_time_vote(peer.node, (wall, time), sent.1);
         let now = clock.monotonic();
         // Derive the receive time from the monotonic clock, in case the wall clock was adjusted
         // during the request.

@@ -33,6 +33,7 @@ mod stop_check;
 mod stop_evidence;
 mod survival;
 mod targets;
+mod time;
 pub(super) mod traffic;
 mod upgrade;
 mod workers;

@@ -12,6 +12,9 @@ pub(crate) fn handlers() -> Routes<AdminBackend> {
         .serve(endpoints::SET_ZONE_MAINTENANCE, async |call| {
             call.control.set_maintenance(MemberSelector::Zone(&call.path[0]), call.input?).await
         })
+        .serve(endpoints::CONFIRM_TIME, async |call| {
+            call.control.node.confirm_time(call.input?).await
+        })
         .serve(endpoints::UPGRADE_STATUS, async |call| call.control.upgrade_status())
         .serve(endpoints::HOLD_UPGRADE, async |call| call.control.hold_upgrade().await)
         .serve(endpoints::FINALIZE_UPGRADE, async |call| {

@@ -12,7 +12,6 @@ use quorate_access::identity_providers::oidc::{
 };
 use quorate_access::identity_providers::{ConsoleSignOn, Federation};
 use quorate_base::env::Clock;
-use quorate_cluster::membership::AgreedClock;
 use quorate_network::client::Trust;
 
 use super::connector::TcpConnector;
@@ -29,10 +28,7 @@ pub(crate) fn start(
     extensions: &Extensions,
     node: &Node,
 ) -> anyhow::Result<Arc<Federation>> {
-    let clock: Arc<dyn Clock> = Arc::new(AgreedClock {
-        own: Arc::clone(&node.environment().clock),
-        peers: Arc::clone(&node.coordinator.context().clocks),
-    });
+    let clock: Arc<dyn Clock> = node.coordinator.context().time().for_clients();
     let (mut issuers, mut console) = (Vec::new(), None);
     for entry in &config.oidc.issuers {
         let trust = HttpFetcher::trust(entry, config.oidc.console_issuer.as_ref());

@@ -66,7 +66,8 @@ impl Topology {
         if !self.is_upgraded() {
             return Err("a member runs an earlier release, or the upgrade is held");
         }
-        let now = self.coordinator.context().time_of_day().0;
+        let now = self.coordinator.context().time().confirmed();
+        let now = now.map_err(|_| "the time is not confirmed")?.get().0;
         let maintenance = layout.course().healing.maintenance.get(&node).copied().unwrap_or(0);
         let left = delay.saturating_sub(Duration::from_millis(now.saturating_sub(out.since)));
         let left = left.max(Duration::from_millis(maintenance.saturating_sub(now)));

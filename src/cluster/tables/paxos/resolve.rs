@@ -38,6 +38,7 @@ impl Coordinator {
         row: &RowKey,
         operation: PaxosOperation,
     ) -> Result<PaxosReceipt, ReplicationError> {
+        self.context.check_clock()?;
         let deadline = self.deadline();
         let row_lock = self.paxos_state.row_lock(row);
         let may_share = row.table == TableId::Registers && is_batchable(&operation.wanted);

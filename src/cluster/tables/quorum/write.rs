@@ -142,10 +142,11 @@ impl QuorumCoordinator {
         row: &RowKey,
         write: &NewWrite,
     ) -> Result<WriteReceipt, ReplicationError> {
+        self.context.check_clock()?;
         let mut failures = ReplicaFailures::default();
         let mut last = None;
         let mut candidates = self.ranked_candidates(plan, RequestKind::Write);
-        if self.context.check_clock().is_err() || self.context.check_own_timestamps().is_err() {
+        if self.context.check_own_timestamps().is_err() {
             // This node's clock is unreliable, so try it last.
             candidates.sort_by_key(|candidate| *candidate == self.context.node);
         }
@@ -206,9 +207,6 @@ impl QuorumCoordinator {
         row: &RowKey,
         write: &NewWrite,
     ) -> Result<WriteReceipt, ReplicationError> {
-        if plan.level.is_sloppy() {
-            self.context.check_clock()?;
-        }
         // With a single replica, no other node has to accept this node's timestamps.
         if plan.owners.len() > 1 {
             self.context.check_own_timestamps().map_err(|error| self.with_own_name(error))?;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
-use crate::membership::PeerClocks;
+use crate::membership::{ClusterClock, ConfirmedTime, PeerClocks, TimeFault};
 use quorate_base::causality::{Actor, ActorEpochs, HybridClock, HybridTime, Stamp};
 use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
-use quorate_base::env::{Clock, Entropy, Tasks, UnixMillis, log};
+use quorate_base::env::{Clock, Entropy, Tasks, UnixMillis, deadline_in, log};
 use quorate_base::types::NodeId;
 use quorate_network::net::FrameMetadata;
 
@@ -21,6 +21,18 @@ use super::version::Version;
 
 /// The maximum amount by which a peer's clock may be ahead for this node's HLC to follow it.
 pub const CLOCK_DRIFT_MAX: Duration = Duration::from_secs(5);
+/// The lead over confirmed time at which the HLC is set back. Following a peer never causes it.
+const HLC_LEAD_MAX: Duration = CLOCK_DRIFT_MAX.saturating_mul(2);
+/// The longest wait for the next comparison of the clocks.
+const TIME_CHECK_TIMEOUT: Duration = Duration::from_secs(6);
+/// The interval at which that wait checks for the result.
+const TIME_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+
+fn time_error(fault: TimeFault) -> ReplicationError {
+    ReplicationError::ClockSkew(format!(
+        "this node {fault}; use another node, or run 'quorate status' for the remedy"
+    ))
+}
 
 /// This node's identity and injected dependencies, shared by all coordinating components.
 pub struct NodeContext {
@@ -28,15 +40,18 @@ pub struct NodeContext {
     pub node: NodeId,
     /// The number of times that this node has started, including the current start.
     pub boot: u32,
-    /// The wall and monotonic clocks.
+    /// Cluster time and the monotonic clock.
     pub clock: Arc<dyn Clock>,
     /// The source of randomness.
     pub entropy: Arc<dyn Entropy>,
     /// The task spawner.
     pub tasks: Arc<dyn Tasks>,
-    /// The offsets of the peers' wall clocks from this node's.
+    /// The offsets of the peers' system clocks from this node's.
     pub clocks: Arc<PeerClocks>,
+    time: Arc<ClusterClock>,
     hybrid: Mutex<HybridClock>,
+    /// The highest write fence on this node, or `None` until the fences are loaded.
+    highest_fence: Mutex<Option<HybridTime>>,
     /// The actors for rows of [`TableId::Kv`]. KV version vectors are never trimmed, so each
     /// retired actor lengthens them permanently. These actors are separate so that the frequent row
     /// removals in other tables do not retire them.
@@ -60,6 +75,24 @@ impl NodeContext {
         environment: (Arc<dyn Clock>, Arc<dyn Entropy>, Arc<dyn Tasks>),
     ) -> Arc<Self> {
         let (clock, entropy, tasks) = environment;
+        Self::with_time(
+            node,
+            boot,
+            lower_bound,
+            (ClusterClock::new(clock, None, 1), entropy, tasks),
+        )
+    }
+
+    /// Works like [`NodeContext::new`] for a node that takes its time from the cluster.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_time(
+        node: NodeId,
+        boot: u32,
+        lower_bound: HybridTime,
+        (time, entropy, tasks): (Arc<ClusterClock>, Arc<dyn Entropy>, Arc<dyn Tasks>),
+    ) -> Arc<Self> {
+        let clock = Arc::clone(&time) as Arc<dyn Clock>;
         // A restore from a cold copy repeats a boot counter whose dots other clusters remember.
         let first_epoch = if has_bug("restore-reuses-dots") { 0 } else { clock.wall().0 << 12 };
         Arc::new(Self {
@@ -69,6 +102,8 @@ impl NodeContext {
             entropy,
             tasks,
             clocks: Arc::default(),
+            time,
+            highest_fence: Mutex::default(),
             hybrid: Mutex::new(HybridClock::new(lower_bound, CLOCK_DRIFT_MAX)),
             kv_actors: ActorEpochs::new(node, boot).starting_at(first_epoch),
             actors: ActorEpochs::new(node, boot),
@@ -96,7 +131,7 @@ impl NodeContext {
         let seen = current.map_or(HybridTime::default(), time_of);
         let lower_bound = above.map_or(HybridTime::default(), time_of);
         let (time, clock) = {
-            let mut hybrid = self.hybrid.lock();
+            let mut hybrid = self.lock_hybrid(wall);
             let seen = match is_planted(Mutation::StampBelowSeen) {
                 true => HybridTime::default(),
                 false => seen.max(lower_bound),
@@ -129,61 +164,132 @@ impl NodeContext {
         (version, clock)
     }
 
-    /// Checks that this node's clock is reliable enough to timestamp writes without agreement from
-    /// other nodes.
+    /// Locks the HLC, and sets it back if a wrong clock has left it far ahead of the time `wall`.
     ///
-    /// # Errors
-    /// Returns [`ReplicationError::ClockSkew`] if the clock disagrees with most peers.
-    #[doc(hidden)]
-    pub fn check_clock(&self) -> Result<(), ReplicationError> {
-        let checked = self.clocks.check(self.clock.monotonic());
-        checked.map_err(|fault| ReplicationError::ClockSkew(fault.to_string()))
-    }
-
-    /// Returns the wall-clock time for dates that no other node validates. If this node's clock is
-    /// ahead of its peers, the lead is ignored, so that expirations happen late rather than early.
-    #[doc(hidden)]
-    pub fn time_of_day(&self) -> UnixMillis {
-        self.clocks.time_of_day(self.clock.wall(), self.clock.monotonic())
-    }
-
-    /// Checks that other nodes can rely on the start times that this node records.
-    ///
-    /// # Errors
-    /// Returns [`ReplicationError::ClockSkew`] if the clock is more than `max_lead` ahead of most
-    /// peers.
-    #[doc(hidden)]
-    pub fn check_clock_lead(&self, max_lead: Duration) -> Result<(), ReplicationError> {
-        let is_too_far =
-            |lead| u64::try_from(lead).is_ok_and(|lead| Duration::from_millis(lead) > max_lead);
-        match self.clocks.check(self.clock.monotonic()) {
-            Err(fault) if is_too_far(fault.lead_ms) => {
-                Err(ReplicationError::ClockSkew(fault.to_string()))
+    /// The writes of a key stay ordered, because each one is raised above the version that it
+    /// replaces. The HLC stays ahead while a fence does, because the fence would reject all writes.
+    fn lock_hybrid(&self, wall: u64) -> MutexGuard<'_, HybridClock> {
+        let mut hybrid = self.hybrid.lock();
+        let last = hybrid.last().millis();
+        let is_far_ahead = |of: u64| Duration::from_millis(last.saturating_sub(of)) > HLC_LEAD_MAX;
+        if is_far_ahead(wall) && self.time.confirmed().is_ok() && !has_bug("hlc-stays-ahead") {
+            // The caller may have been stopped since it read the time.
+            let now = HybridTime::from_millis(self.clock.wall().0);
+            let is_above_fences = self.highest_fence.lock().is_some_and(|fence| fence < now);
+            if is_far_ahead(now.millis()) && (is_above_fences || has_bug("hlc-falls-below-fence")) {
+                *hybrid = HybridClock::new(now, CLOCK_DRIFT_MAX);
             }
-            _ => Ok(()),
+        }
+        hybrid
+    }
+
+    /// Records a write fence, below which the HLC is never set back.
+    pub(super) fn note_fence(&self, fence: HybridTime) {
+        let mut highest = self.highest_fence.lock();
+        *highest = Some(fence).max(*highest);
+    }
+
+    /// Returns the cluster clock.
+    #[doc(hidden)]
+    pub const fn time(&self) -> &Arc<ClusterClock> {
+        &self.time
+    }
+
+    /// Returns the time by which data may be deleted. While this node's time is not confirmed, the
+    /// result is [`ConfirmedTime::EPOCH`], so that nothing is due.
+    #[doc(hidden)]
+    pub fn confirmed_time(&self) -> ConfirmedTime {
+        self.time.confirmed().unwrap_or(ConfirmedTime::EPOCH)
+    }
+
+    /// Returns the time by which a read judges values whose first expiry time is `expiry`.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::ClockSkew`] if a value seems expired and only another node can
+    /// tell. A sole node keeps serving such a value.
+    #[doc(hidden)]
+    pub fn time_for_read(
+        &self,
+        expiry: impl FnOnce() -> Option<UnixMillis>,
+    ) -> Result<ConfirmedTime, ReplicationError> {
+        match self.time.confirmed() {
+            Ok(now) => Ok(now),
+            Err(TimeFault::Jumped(_)) => Ok(ConfirmedTime::EPOCH),
+            Err(_) if expiry().is_none_or(|it| it > self.clock.wall()) => Ok(ConfirmedTime::EPOCH),
+            Err(fault) => Err(time_error(fault)),
         }
     }
 
-    /// Returns how many milliseconds a peer's clock is ahead of this node's, if there is a recent
+    /// Returns the start of a retention period or a TTL. If this node has just started, or may have
+    /// been suspended, it first waits for a comparison of the clocks.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::ClockSkew`] if the time is unknown or disputed.
+    #[doc(hidden)]
+    pub async fn period_start(&self) -> Result<UnixMillis, ReplicationError> {
+        let deadline = deadline_in(&*self.clock, TIME_CHECK_TIMEOUT);
+        while self.time.is_starting() || self.may_have_been_suspended() {
+            if self.clock.monotonic() >= deadline {
+                return Err(time_error(TimeFault::Unconfirmed));
+            }
+            self.clock.sleep(TIME_CHECK_INTERVAL).await;
+        }
+        match self.time.confirmed() {
+            Err(fault @ (TimeFault::Unknown(_) | TimeFault::Disputed)) => Err(time_error(fault)),
+            _ => Ok(self.clock.wall()),
+        }
+    }
+
+    /// Returns whether the system clock or the latest frame is unexpectedly far ahead. A frame from
+    /// a peer with the same time ends the wait that one wrong peer causes.
+    fn may_have_been_suspended(&self) -> bool {
+        let peer_millis = HybridTime(self.peer_time.load(Ordering::Relaxed)).millis();
+        let lead = Duration::from_millis(peer_millis.saturating_sub(self.clock.wall().0));
+        let is_behind_peer = lead > CLOCK_DRIFT_MAX && self.time.has_unchecked_timestamp();
+        (is_behind_peer || self.time.has_unchecked_jump()) && !has_bug("suspension-unnoticed")
+    }
+
+    /// Checks that this node knows the time well enough to timestamp writes.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::ClockSkew`] if the node started with an implausible clock and
+    /// has not learned the time since.
+    #[doc(hidden)]
+    pub fn check_clock(&self) -> Result<(), ReplicationError> {
+        match self.time.is_unknown() {
+            true => self.time.confirmed().map(drop).map_err(time_error),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns cluster time for schedules and reports, erring early. Deletions use
+    /// [`NodeContext::confirmed_time`].
+    #[doc(hidden)]
+    pub fn time_of_day(&self) -> UnixMillis {
+        self.time.earliest()
+    }
+
+    /// Returns how many milliseconds a peer's time is ahead of this node's, if there is a recent
     /// measurement.
     pub(crate) fn peer_clock_lead(&self, peer: NodeId) -> Option<i64> {
-        self.clocks.ahead(peer, self.clock.monotonic())
+        self.time.peer_lead(peer)
     }
 
-    /// Returns whether this node's clock is known to agree with most peers.
+    /// Returns whether this node's time is confirmed.
     pub(crate) fn is_clock_in_sync(&self) -> bool {
-        self.clocks.median(self.clock.monotonic()).is_some() && self.check_clock().is_ok()
+        self.time.confirmed().is_ok()
     }
 
-    /// Checks that other nodes would accept this node's timestamps. The HLC never goes back, so it
-    /// stays ahead of all peers for a while after a fast wall clock is corrected.
+    /// Checks that other nodes would accept this node's timestamps. The HLC can stay ahead of all
+    /// peers for a while after the time is set back.
     ///
     /// # Errors
     /// Returns [`ReplicationError::ClockSkew`] if the HLC is too far ahead of the peers' clocks.
     pub(crate) fn check_own_timestamps(&self) -> Result<(), ReplicationError> {
-        let last = self.hybrid.lock().last().millis();
+        let wall = self.clock.wall().0;
+        let last = self.lock_hybrid(wall).last().millis();
         let peer_millis = HybridTime(self.peer_time.load(Ordering::Relaxed)).millis();
-        let ahead = last.saturating_sub(peer_millis.max(self.clock.wall().0));
+        let ahead = last.saturating_sub(peer_millis.max(wall));
         if u128::from(ahead) <= CLOCK_DRIFT_MAX.as_millis() {
             return Ok(());
         }
@@ -197,11 +303,13 @@ impl NodeContext {
     }
 
     /// Checks the timestamp of a new write. The write is rejected if `time` is far ahead of both
-    /// the wall clock and the HLC, unless this node's clock is known to be wrong.
+    /// the wall clock and the HLC, unless this node's own time is in doubt.
     pub(crate) fn check_timestamp(&self, time: HybridTime) -> Result<(), ReplicationError> {
         let own = self.hybrid.lock().last().millis().max(self.clock.wall().0);
         let ahead = time.millis().saturating_sub(own);
-        if u128::from(ahead) <= CLOCK_DRIFT_MAX.as_millis() || self.check_clock().is_err() {
+        if u128::from(ahead) <= CLOCK_DRIFT_MAX.as_millis()
+            || matches!(self.time.confirmed(), Err(TimeFault::Unknown(_) | TimeFault::Disputed))
+        {
             return Ok(());
         }
         Err(ReplicationError::ClockSkew(format!(
@@ -213,7 +321,7 @@ impl NodeContext {
     /// clock is so far behind that its HLC does not follow this node's HLC, the result is corrected
     /// for the offset.
     pub(crate) fn millis_since(&self, peer: NodeId, peer_timestamp: HybridTime) -> u64 {
-        let ahead = self.clocks.ahead(peer, self.clock.monotonic()).unwrap_or(0);
+        let ahead = self.peer_clock_lead(peer).unwrap_or(0);
         let behind = if ahead < 0 { ahead.unsigned_abs() } else { 0 };
         let followed = u128::from(behind) <= CLOCK_DRIFT_MAX.as_millis();
         let correction = if followed { 0 } else { behind };
@@ -249,16 +357,22 @@ impl NodeContext {
         if table == TableId::Kv { &self.kv_actors } else { &self.actors }
     }
 
-    /// Returns an HLC time that is later than that of every earlier write on this node.
+    /// Returns an HLC time that is later than that of every earlier write on this node, unless
+    /// that write was timestamped far in the future.
     pub fn now(&self) -> HybridTime {
         let wall = self.clock.wall().0;
-        self.hybrid.lock().tick(wall)
+        self.lock_hybrid(wall).tick(wall)
     }
 
     /// Returns the current time for comparison with other nodes' wall clocks. This is the HLC time,
     /// unless a wall clock that was once fast has left the HLC far ahead.
     #[doc(hidden)]
     pub fn date(&self) -> HybridTime {
+        // A node that does not know the time stores only the writes of peers that do.
+        let peer_time = self.peer_time.load(Ordering::Relaxed);
+        if peer_time > 0 && self.time.is_unknown() {
+            return HybridTime(peer_time);
+        }
         let (now, wall) = (self.now(), HybridTime::from_millis(self.clock.wall().0));
         let ahead = now.millis().saturating_sub(wall.millis());
         // Do not use a wall clock that is known to be wrong, because it may be behind.
@@ -287,7 +401,8 @@ impl NodeContext {
 
 impl FrameMetadata for NodeContext {
     fn outgoing(&self) -> (u64, u64) {
-        (self.layout_version.load(Ordering::Acquire), self.hybrid.lock().last().0)
+        let time = if self.time.is_unknown() { 0 } else { self.hybrid.lock().last().0 };
+        (self.layout_version.load(Ordering::Acquire), time)
     }
 
     fn incoming(&self, peer: NodeId, _layout_version: u64, hybrid_time: u64) {
@@ -296,7 +411,9 @@ impl FrameMetadata for NodeContext {
             false => self.clock.wall().0,
         };
         self.peer_time.store(hybrid_time, Ordering::Relaxed);
-        if let Err(error) = self.hybrid.lock().observe(wall, HybridTime(hybrid_time)) {
+        let observed = self.hybrid.lock().observe(wall, HybridTime(hybrid_time));
+        if let Err(error) = observed {
+            self.time.note_future_timestamp(peer);
             log::debug!(%peer, %error, "ignored a peer's clock");
         }
     }

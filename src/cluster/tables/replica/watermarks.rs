@@ -147,6 +147,7 @@ impl Watermarks {
         if let Some(error) = corruption {
             return Err(error.into());
         }
+        context.note_fence(by_partition.values().map(|it| it.fence).max().unwrap_or_default());
         let rejoined_at = rows.get(Family::Local, REJOINED_KEY)?;
         let rejoined_at = rejoined_at.and_then(|bytes| bytes.as_ref().try_into().ok());
         let rejoined_at = AtomicU64::new(rejoined_at.map_or(0, u64::from_le_bytes));
@@ -274,6 +275,7 @@ impl Watermarks {
             current.watermarks().raised_to(minimum.watermarks()),
         );
         if raised != current {
+            self.context.note_fence(raised.fence);
             self.store(partition, raised).await?;
         }
         // Wait until all writes admitted under the previous limits are durable.

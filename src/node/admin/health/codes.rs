@@ -106,8 +106,8 @@ health_codes! {
         action: "Configure the code that the finding suggests on all nodes, and restart them one at \
             a time. Stored objects are then re-encoded in the background.";
     ClockSkew = "CLOCK_SKEW", Warning,
-        meaning: "A node's clock differs from the cluster's median by more than 5 seconds. The node \
-            forwards sloppy-quorum writes to other nodes.",
+        meaning: "A node's system clock differs from cluster time by more than 5 seconds. The node \
+            uses cluster time instead.",
         action: "Synchronize the node's clock, for example with `chronyc makestep`.";
     ClusterMismatch = "CLUSTER_MISMATCH", Warning,
         meaning: "A node that belongs to a different cluster uses this cluster's secret.",
@@ -374,6 +374,11 @@ health_codes! {
             recent deliveries succeeded.",
         action: "Check with `quorate target list` that the backlog shrinks. Otherwise the target is \
             too slow, or keeps rejecting some keys.";
+    TimeUnconfirmed = "TIME_UNCONFIRMED", Warning,
+        meaning: "A node has paused lifecycle rules, expiry and garbage collection, because no peer \
+            confirms its time, or because it is the only member and its clock has jumped.",
+        action: "Correct the clocks, and start the members that are down. If the clock of a sole \
+            node is right, run `quorate cluster confirm-time`.";
     UnderReplicated = "UNDER_REPLICATED", Warning,
         meaning: "Some partitions have a replica that is down. That replica receives the writes it \
             missed when it returns.",

@@ -6,6 +6,7 @@
 
 pub(super) mod advice;
 pub(crate) mod availability;
+mod clocks;
 pub(crate) mod codes;
 pub(crate) mod disks;
 pub(super) mod healing;

@@ -1,4 +1,4 @@
-//! Health findings about individual nodes: clocks, certificates, identities, rebuilds and storage
+//! Health findings about individual nodes: certificates, identities, rebuilds and storage
 //! classes.
 
 use crate::admin::status::name_of;
@@ -7,9 +7,7 @@ use crate::{federation, vault};
 use quorate_admin::admin_api::{DiskState, Finding, NodeStatus, RebuildProgress};
 use quorate_base::types::counted;
 use quorate_catalog::ClassFault;
-use quorate_cluster::membership::{
-    CLOCK_OFFSET_MAX, Liveness, PeerState, facts, find_node_conflict,
-};
+use quorate_cluster::membership::{Liveness, PeerState, facts, find_node_conflict};
 
 use super::codes::HealthCode;
 use super::disks;
@@ -46,7 +44,7 @@ impl Node {
                 .filter(|node| !is_reported_at_capacity(node))
                 .filter_map(|node| disks::disk_state_finding(node, peers)),
         );
-        findings.extend(self.clock_findings(nodes));
+        findings.extend(self.clock_findings(peers, nodes));
         findings.extend(duplicate_node_finding(peers));
         findings.extend(self.certificate_finding());
         findings.extend(vault::findings(peers));
@@ -84,31 +82,6 @@ impl Node {
             format!("the TLS certificate of node {} {fault}", self.settings.name),
             "renew the files in s3.tls_cert and s3.tls_key, then send SIGHUP to the node",
         ))
-    }
-
-    fn clock_findings(&self, nodes: &[NodeStatus]) -> Vec<Finding> {
-        let now = self.environment().clock.monotonic();
-        let clocks = &self.membership.memory().clocks;
-        let median = clocks.median(now).map_or(0, |(median, _)| median);
-        let is_skewed = |node: &&NodeStatus| {
-            let offset = node.clock_offset_ms.map_or(0, |ahead| ahead.saturating_sub(median));
-            u128::from(offset.unsigned_abs()) > CLOCK_OFFSET_MAX.as_millis()
-        };
-        let skewed = |node: &NodeStatus| {
-            let summary = format!(
-                "the clock of node {} differs from the cluster's median by {:+} ms; above {} ms, \
-                 the node forwards sloppy-quorum writes to other nodes",
-                node.name,
-                node.clock_offset_ms.map_or(0, |ahead| ahead.saturating_sub(median)),
-                CLOCK_OFFSET_MAX.as_millis()
-            );
-            let next = format!(
-                "synchronize the clock of node {} (chronyc tracking; chronyc makestep)",
-                node.name
-            );
-            HealthCode::ClockSkew.finding(summary, next)
-        };
-        nodes.iter().filter(is_skewed).map(skewed).collect()
     }
 }
 

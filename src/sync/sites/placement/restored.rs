@@ -44,7 +44,8 @@ async fn find(
     let version = version.or(bucket.is_versioned().then_some(VersionId::Null));
     match Box::pin(catalog.get_object(bucket, key, version)).await {
         Ok(reader) => {
-            let (head, now) = (&reader.head, catalog.coordinator().context().clock.wall());
+            let (head, now) =
+                (&reader.head, catalog.coordinator().context().confirmed_time().get());
 
             Ok(Some(Found { modified: head.modified, must_be_sent: is_locked(head, now) }))
         }

@@ -91,7 +91,7 @@ impl Repair {
         let period = self.settings.interval.saturating_mul(RETENTION_INTERVALS);
         let period = u64::try_from(period.as_millis()).unwrap_or(u64::MAX).max(1);
         let phase = Token::of(&partition.to_be_bytes()).0 as u64 % period;
-        let latest = self.context().clock.wall().0.saturating_sub(period);
+        let latest = self.context().confirmed_time().get().0.saturating_sub(period);
         latest.saturating_sub(latest.saturating_add(phase) % period)
     }
 

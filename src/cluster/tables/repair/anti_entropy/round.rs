@@ -155,7 +155,7 @@ impl Repair {
             return Ok(None);
         }
         let lag = u64::try_from(self.settings.purge_lag.as_millis()).unwrap_or(u64::MAX);
-        let now = self.present().millis().min(self.context().clock.wall().0);
+        let now = self.present().millis().min(self.context().confirmed_time().get().0);
         let fence = HybridTime::from_millis(now.saturating_sub(lag));
         let limits = self.local_status().of(partition).ground;
         // Do not delay the first verification with a purge.

@@ -1,0 +1,353 @@
+//! The cluster clock, which is the source of every time that a node stores or deletes by. It wraps
+//! the system clock at startup, and carries the time of `time_agreement` on the monotonic clock.
+//!
+//! # Invariants
+//! 1. Code that deletes by time uses a [`ConfirmedTime`], which only this module creates.
+//!    `tests/architecture.rs` keeps other times out of that code.
+//! 2. The system clock of a node with peers is only a vote.
+//!
+//! # Failure handling
+//! - *The node is cut off.* Its time continues, and the confirmation lapses.
+//! - *The node starts with a wrong date.* The stored time exposes the date, and the node timestamps
+//!   nothing until a peer responds.
+//! - *The machine was suspended.* Its time is behind until the next round, which only delays
+//!   deletions. Retention periods and TTLs wait for that round once there is a sign of the gap.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use parking_lot::RwLock;
+
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::{Clock, Monotonic, UnixMillis, log};
+use quorate_base::types::NodeId;
+
+use super::time_agreement::{Basis, Estimate, Reading, TOLERANCE_MS, Verdict};
+
+/// The time for which a confirmation by the peers is valid.
+const CONFIRMATION_LIFETIME: Duration = Duration::from_secs(30);
+/// The time after startup in which the first confirmation is expected.
+const STARTUP_PERIOD: Duration = Duration::from_secs(3);
+/// The largest difference at which the system clock stands for cluster time, in milliseconds.
+/// Synchronized system clocks are more precise than the readings.
+const PRECISION_MS: i64 = 20;
+/// The latest time that an HLC timestamp can hold. Capping inputs at it prevents overflows.
+const TIME_MAX_MS: i64 = (1 << 48) - 1;
+
+/// A time that is known to have passed, so that data may be deleted by it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConfirmedTime(UnixMillis);
+
+impl ConfirmedTime {
+    /// The start of 1970, at which nothing has expired.
+    pub const EPOCH: Self = Self(UnixMillis(0));
+
+    /// Returns the time.
+    #[must_use]
+    pub const fn get(self) -> UnixMillis {
+        self.0
+    }
+}
+
+/// The reason why a node has no confirmed time, as a phrase that follows the node's name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TimeFault {
+    /// Too few members have agreed recently.
+    #[error("reaches too few members that agree on the time")]
+    Unconfirmed,
+    /// A peer has another time.
+    #[error("disagrees with a peer about the time, and no majority decides")]
+    Disputed,
+    /// A member's system clock is implausible by this many seconds.
+    #[error("started with a clock that is {0:+} s from its last known time, and no peer agrees")]
+    Unknown(i64),
+    /// A sole node's system clock is implausible by this many seconds.
+    #[error("saw its clock jump by {0:+} s, and has no peer to check it against")]
+    Jumped(i64),
+}
+
+/// The state that every reading of the clock needs.
+#[derive(Clone, Copy)]
+struct State {
+    estimate: Estimate,
+    confirmed_until: Option<Monotonic>,
+    is_disputed: bool,
+    /// The origin of the system clock in the last round.
+    compared_system: i64,
+    /// The start of the last round.
+    compared_at: Monotonic,
+}
+
+/// The state and the local clocks at one instant.
+struct Snapshot {
+    state: State,
+    now: Monotonic,
+    /// The origin of the system clock.
+    system: i64,
+}
+
+impl Snapshot {
+    fn time_at(&self, origin: i64) -> UnixMillis {
+        UnixMillis(u64::try_from(origin + millis(self.now.0)).unwrap_or(0))
+    }
+
+    fn system_error(&self) -> i64 {
+        self.system - self.state.estimate.origin
+    }
+
+    /// Returns the origin of cluster time. An unknown time errs late, because a date that is too
+    /// early would make data expire early.
+    fn origin(&self) -> i64 {
+        let Estimate { origin, basis, .. } = self.state.estimate;
+        match basis {
+            Basis::Unknown => origin.max(self.system),
+            _ if self.system_error().abs() <= PRECISION_MS => self.system,
+            _ if has_bug("time-from-system-clock") => self.system,
+            _ => origin,
+        }
+    }
+
+    fn earliest(&self) -> UnixMillis {
+        self.time_at(self.origin() - self.state.estimate.lead)
+    }
+
+    fn fault(&self) -> Option<TimeFault> {
+        let State { estimate, confirmed_until, is_disputed, .. } = self.state;
+        let seconds = (self.system_error() + 500).div_euclid(1_000);
+        match (estimate.basis, estimate.is_sole) {
+            (Basis::Unknown, true) => Some(TimeFault::Jumped(seconds)),
+            (Basis::Unknown, false) => Some(TimeFault::Unknown(seconds)),
+            (_, true) => None,
+            _ if is_disputed => Some(TimeFault::Disputed),
+            _ => (confirmed_until < Some(self.now)).then_some(TimeFault::Unconfirmed),
+        }
+    }
+}
+
+/// Returns a duration in milliseconds.
+pub(super) fn millis(duration: Duration) -> i64 {
+    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX).min(TIME_MAX_MS)
+}
+
+/// Returns the origin of a clock that showed `time` at the instant `at`.
+pub(super) fn origin_of(time: UnixMillis, at: Monotonic) -> i64 {
+    millis(Duration::from_millis(time.0)) - millis(at.0)
+}
+
+/// A [`Clock`] whose wall time is cluster time.
+pub struct ClusterClock {
+    system: Arc<dyn Clock>,
+    started: Monotonic,
+    state: RwLock<State>,
+    /// The milliseconds by which each peer's time was ahead in the last round.
+    peer_leads: RwLock<BTreeMap<NodeId, i64>>,
+    /// The first and the last instant at which each peer sent a timestamp from the future.
+    future_timestamps: RwLock<BTreeMap<NodeId, (Monotonic, Monotonic)>>,
+}
+
+impl ClusterClock {
+    /// Creates the clock of a node whose layout has this many `members`. `stored` is the
+    /// [`Self::checkpoint`] of the previous run.
+    pub(crate) fn new(
+        system: Arc<dyn Clock>,
+        stored: Option<(UnixMillis, i64)>,
+        members: usize,
+    ) -> Arc<Self> {
+        let started = system.monotonic();
+        let compared_system = origin_of(system.wall(), started);
+        let stored = stored.map(|(time, error)| (origin_of(time, started), error));
+        let state = RwLock::new(State {
+            estimate: Estimate::at_start(compared_system, stored, members),
+            confirmed_until: None,
+            is_disputed: false,
+            compared_system,
+            compared_at: started,
+        });
+        let (peer_leads, future_timestamps) = Default::default();
+        Arc::new(Self { system, started, state, peer_leads, future_timestamps })
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        self.snapshot_of(*self.state.read())
+    }
+
+    fn snapshot_of(&self, mut state: State) -> Snapshot {
+        let now = self.system.monotonic();
+        let system = origin_of(self.system.wall(), now);
+        state.estimate.follow_system(system);
+        Snapshot { state, now, system }
+    }
+
+    /// Returns the time by which data may be deleted.
+    ///
+    /// # Errors
+    /// Returns the reason why this node must not delete anything by time.
+    pub fn confirmed(&self) -> Result<ConfirmedTime, TimeFault> {
+        let snapshot = self.snapshot();
+        let fault = snapshot.fault().filter(|_| !is_planted(Mutation::BelieveOwnClock));
+        fault.map_or_else(|| Ok(ConfirmedTime(snapshot.earliest())), Err)
+    }
+
+    /// Returns the earliest time that a majority may have, whether or not it is confirmed.
+    pub(crate) fn earliest(&self) -> UnixMillis {
+        self.snapshot().earliest()
+    }
+
+    /// Returns whether the node has just started and still expects its first confirmation.
+    #[must_use]
+    pub fn is_starting(&self) -> bool {
+        let snapshot = self.snapshot();
+        !snapshot.state.estimate.is_sole
+            && snapshot.state.confirmed_until.is_none()
+            && snapshot.now.since(self.started) < STARTUP_PERIOD
+    }
+
+    /// Returns whether this node has peers and does not know the time.
+    pub(crate) fn is_unknown(&self) -> bool {
+        // Every frame asks, so the usual case reads no clock.
+        let basis = self.state.read().estimate.basis;
+        basis == Basis::Unknown && matches!(self.snapshot().fault(), Some(TimeFault::Unknown(_)))
+    }
+
+    /// Returns whether the system clock has jumped ahead since the last round, as it does when a
+    /// suspended machine resumes.
+    pub(crate) fn has_unchecked_jump(&self) -> bool {
+        let snapshot = self.snapshot();
+        !snapshot.state.estimate.is_sole
+            && snapshot.system_error() > TOLERANCE_MS
+            && snapshot.system - snapshot.state.compared_system > TOLERANCE_MS
+    }
+
+    /// Records that `peer` has sent a timestamp from the future.
+    pub(crate) fn note_future_timestamp(&self, peer: NodeId) {
+        let now = self.monotonic();
+        self.future_timestamps.write().entry(peer).or_insert((now, now)).1 = now;
+    }
+
+    /// Returns whether a peer has begun to send timestamps from the future since the last round.
+    pub(crate) fn has_unchecked_timestamp(&self) -> bool {
+        let compared_at = self.state.read().compared_at;
+        self.future_timestamps.read().values().any(|(first, _)| *first >= compared_at)
+    }
+
+    /// Returns the milliseconds by which the time of `peer` was ahead in the last round.
+    pub(crate) fn peer_lead(&self, peer: NodeId) -> Option<i64> {
+        self.peer_leads.read().get(&peer).copied()
+    }
+
+    /// Returns the milliseconds by which the system clock was ahead in the last round, in which it
+    /// was also compared with the clocks of the peers.
+    #[must_use]
+    pub fn system_error(&self) -> i64 {
+        let state = self.state.read();
+        state.compared_system - state.estimate.origin
+    }
+
+    /// Returns the system time, and the agreed time if there is one. Neither may be stored.
+    #[must_use]
+    pub fn vote(&self) -> (UnixMillis, Option<UnixMillis>) {
+        let snapshot = self.snapshot();
+        let Estimate { origin, basis, .. } = snapshot.state.estimate;
+        let agreed = (basis == Basis::Agreed).then(|| snapshot.time_at(origin));
+        (snapshot.time_at(snapshot.system), agreed)
+    }
+
+    /// Returns the carried time and the error of the system clock, for the next start.
+    pub(super) fn checkpoint(&self) -> (UnixMillis, i64) {
+        let snapshot = self.snapshot();
+        (snapshot.time_at(snapshot.state.estimate.origin), snapshot.system_error())
+    }
+
+    /// Takes the system clock as agreed time, because an operator vouches for it. A majority
+    /// overrules that time in the next round.
+    pub fn accept_system_clock(&self) {
+        let system = self.snapshot().system;
+        let mut state = self.state.write();
+        state.estimate.set(system, Basis::Agreed);
+        state.compared_system = system;
+    }
+
+    /// Applies the readings of a round that began at `started`. `members` is `None` without a
+    /// layout, in which case the nodes that responded count as the members.
+    pub(super) fn apply_round(
+        &self,
+        started: Monotonic,
+        readings: &BTreeMap<NodeId, Reading>,
+        members: Option<usize>,
+    ) {
+        let peers: Vec<Reading> = readings.values().copied().collect();
+        let mut shared = self.state.write();
+        shared.estimate.is_sole = members == Some(1);
+        let Snapshot { mut state, now, system } = self.snapshot_of(*shared);
+        let verdict = match members {
+            Some(1) => Verdict::Confirmed,
+            None if peers.is_empty() => {
+                state.estimate.set(system, Basis::Assumed);
+                state.confirmed_until = None;
+                Verdict::Unconfirmed
+            }
+            _ => state.estimate.compare(system, &peers, members.unwrap_or(peers.len() + 1)),
+        };
+        match verdict {
+            Verdict::Confirmed if state.estimate.basis == Basis::Agreed => {
+                state.confirmed_until = Some(now + CONFIRMATION_LIFETIME);
+            }
+            Verdict::Disputed => state.confirmed_until = None,
+            Verdict::Confirmed | Verdict::Unconfirmed => {}
+        }
+        let (origin, is_disputed) = (state.estimate.origin, verdict == Verdict::Disputed);
+        let step_ms = origin - shared.estimate.origin;
+        let was_known = shared.estimate.basis != Basis::Unknown;
+        *shared = State { is_disputed, compared_system: system, compared_at: started, ..state };
+        drop(shared);
+        *self.peer_leads.write() =
+            readings.iter().map(|(peer, it)| (*peer, it.effective() - origin)).collect();
+        self.future_timestamps.write().retain(|_, (_, last)| *last >= started);
+        if was_known && step_ms.abs() > TOLERANCE_MS {
+            log::warn!(step_ms, "stepped the cluster time of this node");
+        }
+    }
+
+    /// Returns the clock against which the signatures and tokens of clients are checked.
+    #[must_use]
+    pub fn for_clients(self: &Arc<Self>) -> Arc<dyn Clock> {
+        Arc::new(ClientClock(Arc::clone(self)))
+    }
+}
+
+impl Clock for ClusterClock {
+    fn monotonic(&self) -> Monotonic {
+        self.system.monotonic()
+    }
+
+    fn wall(&self) -> UnixMillis {
+        let snapshot = self.snapshot();
+        snapshot.time_at(snapshot.origin())
+    }
+
+    fn sleep_until(&self, deadline: Monotonic) -> BoxFuture<'static, ()> {
+        self.system.sleep_until(deadline)
+    }
+}
+
+/// Cluster time, except that a sole node always follows its system clock. A jump that was a
+/// correction would otherwise lock out all clients.
+struct ClientClock(Arc<ClusterClock>);
+
+impl Clock for ClientClock {
+    fn monotonic(&self) -> Monotonic {
+        self.0.monotonic()
+    }
+
+    fn wall(&self) -> UnixMillis {
+        let snapshot = self.0.snapshot();
+        let is_sole = snapshot.state.estimate.is_sole;
+        snapshot.time_at(if is_sole { snapshot.system } else { snapshot.origin() })
+    }
+
+    fn sleep_until(&self, deadline: Monotonic) -> BoxFuture<'static, ()> {
+        self.0.sleep_until(deadline)
+    }
+}

@@ -1,0 +1,193 @@
+//! The rules by which a node derives cluster time from the clocks of the members. This module
+//! performs no I/O.
+//!
+//! Each time is given as an *origin*: the Unix time in milliseconds at which this node's monotonic
+//! clock was zero. The origin of a correct clock is constant, so readings need no aging.
+//!
+//! # Invariants
+//! 1. Once a node with peers has agreed time, only a majority or an operator changes that time.
+//! 2. A node with peers never confirms its time alone.
+//! 3. A node trusts its system clock alone only if that clock plausibly continues the last known
+//!    time.
+
+use quorate_base::consensus::majority;
+use quorate_base::env::mutation::has_bug;
+
+use super::clocks::CLOCK_OFFSET_MAX;
+
+/// The largest difference between two clocks that agree, in milliseconds.
+pub(super) const TOLERANCE_MS: i64 = CLOCK_OFFSET_MAX.as_secs().cast_signed() * 1_000;
+/// The error of a reading that rounding causes, in milliseconds.
+const ROUNDING_MS: i64 = 2;
+/// The largest plausible step of a sole node's system clock, in milliseconds.
+const SOLE_STEP_MAX_MS: i64 = 5 * 60_000;
+/// The longest downtime that a sole node believes without an operator, in milliseconds.
+const SOLE_DOWNTIME_MAX_MS: i64 = 24 * 3_600_000;
+/// The longest downtime that a member believes without a peer, in milliseconds.
+const MEMBER_DOWNTIME_MAX_MS: i64 = 3_600_000;
+
+/// The evidence on which a node's time rests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Basis {
+    /// The system clock is implausible, so the time is only a lower bound.
+    Unknown,
+    /// The system clock is plausible, but the members have not agreed with it.
+    Assumed,
+    /// The members agreed on the time, and the monotonic clock has carried it since.
+    Agreed,
+}
+
+/// One member's clocks, as origins.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Reading {
+    pub(super) system: i64,
+    /// The member's agreed time. Earlier releases report none.
+    pub(super) agreed: Option<i64>,
+    /// Half of the round trip, in milliseconds.
+    pub(super) uncertainty: i64,
+}
+
+impl Reading {
+    /// Returns the time that the member uses.
+    pub(super) fn effective(&self) -> i64 {
+        self.agreed.unwrap_or(self.system)
+    }
+}
+
+/// The result of a comparison with the peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// Enough members agree with this node's time.
+    Confirmed,
+    /// Too few members agree, but none shows that this node's time is wrong.
+    Unconfirmed,
+    /// A peer has a different time, with at least equally good evidence.
+    Disputed,
+}
+
+/// A node's estimate of cluster time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Estimate {
+    pub(super) origin: i64,
+    pub(super) basis: Basis,
+    /// Whether the node is the only member.
+    pub(super) is_sole: bool,
+    /// The milliseconds by which `origin` may be ahead, because the middle clocks differ.
+    pub(super) lead: i64,
+    /// The most downtime, in milliseconds, that `origin` may lack while the time is unknown.
+    downtime_max: i64,
+    /// The last known time of the previous run.
+    stored: Option<i64>,
+}
+
+fn agree(one: i64, other: i64) -> bool {
+    (one - other).abs() <= TOLERANCE_MS
+}
+
+/// Returns the largest group of readings whose times agree with each other.
+fn largest_group(readings: &[Reading], time: fn(&Reading) -> i64) -> Vec<Reading> {
+    let mut sorted = readings.to_vec();
+    sorted.sort_by_key(time);
+    let groups = sorted.iter().enumerate().map(|(start, first)| {
+        &sorted[start..sorted.partition_point(|it| time(it) <= time(first) + TOLERANCE_MS)]
+    });
+    groups.max_by_key(|group| group.len()).unwrap_or_default().to_vec()
+}
+
+/// Returns the lower and the upper median, which are equal for an odd number of values.
+fn medians(values: impl Iterator<Item = i64>) -> Option<(i64, i64)> {
+    let mut values: Vec<i64> = values.collect();
+    values.sort_unstable();
+    Some((*values.get(values.len().checked_sub(1)? / 2)?, *values.get(values.len() / 2)?))
+}
+
+impl Estimate {
+    /// Returns the estimate at startup. `stored` holds the last known time, and the error that the
+    /// system clock had at that time.
+    pub(super) fn at_start(system: i64, stored: Option<(i64, i64)>, members: usize) -> Self {
+        let stored = stored.filter(|_| !has_bug("boot-trusts-system-clock"));
+        let ((origin, error), is_sole) = (stored.unwrap_or((system, 0)), members == 1);
+        let longest = if is_sole { SOLE_DOWNTIME_MAX_MS } else { MEMBER_DOWNTIME_MAX_MS };
+        // A restart must not make a clock that is known to be ahead look like downtime.
+        let downtime_max = if error > TOLERANCE_MS { longest.min(error / 2) } else { longest };
+        let stored = stored.map(|(origin, _)| origin);
+        let mut estimate =
+            Self { origin, stored, basis: Basis::Unknown, is_sole, lead: 0, downtime_max };
+        estimate.follow_system(system);
+        estimate
+    }
+
+    /// Applies the rules that need no peer.
+    pub(super) fn follow_system(&mut self, system: i64) {
+        if !self.is_sole && self.basis != Basis::Unknown {
+            return;
+        }
+        let step = if self.is_sole { SOLE_STEP_MAX_MS } else { TOLERANCE_MS };
+        let is_plausible = (-step..=step.max(self.downtime_max)).contains(&(system - self.origin));
+        match is_plausible || (self.is_sole && has_bug("sole-node-trusts-jump")) {
+            true => self.set(system, if self.is_sole { Basis::Agreed } else { Basis::Assumed }),
+            false => self.basis = Basis::Unknown,
+        }
+    }
+
+    /// Replaces the time.
+    pub(super) const fn set(&mut self, origin: i64, basis: Basis) {
+        *self = Self { origin, basis, lead: 0, downtime_max: 0, ..*self };
+    }
+
+    /// Updates the estimate from one round of readings in a cluster of several `members`.
+    pub(super) fn compare(&mut self, system: i64, peers: &[Reading], members: usize) -> Verdict {
+        let agreed = (self.basis == Basis::Agreed).then_some(self.origin);
+        let all = [peers, &[Reading { system, agreed, uncertainty: 0 }]].concat();
+        // The system clocks come first, so that correcting them corrects the cluster. The agreed
+        // times still form a majority if one of only two system clocks has jumped.
+        let sources: [fn(&Reading) -> i64; 2] = [|it| it.system, Reading::effective];
+        for time in sources {
+            let group = largest_group(&all, time);
+            if group.len() >= majority(members) && self.join(system, &group, time).is_some() {
+                return Verdict::Confirmed;
+            }
+        }
+        if self.basis != Basis::Agreed {
+            self.start_from_minority(system, peers, members);
+        }
+        let witnesses = peers.iter().filter(|it| agree(it.effective(), self.origin)).count();
+        // A monotonic clock stops while its machine is suspended, so an agreed time can fall behind.
+        let is_later = |it: &Reading| it.agreed > Some(self.origin + TOLERANCE_MS);
+        match self.basis {
+            // Partitions can have a quorum although most members are down, and their leases must end.
+            Basis::Agreed if witnesses > 0 && witnesses + 1 >= majority(all.len()) => {
+                Verdict::Confirmed
+            }
+            Basis::Agreed if peers.iter().any(is_later) => Verdict::Disputed,
+            Basis::Assumed if witnesses < peers.len() => Verdict::Disputed,
+            _ => Verdict::Unconfirmed,
+        }
+    }
+
+    /// Moves to the median of `group`, unless the uncertainty of the readings explains the
+    /// difference. A slow link therefore does not disturb the time.
+    fn join(&mut self, system: i64, group: &[Reading], time: fn(&Reading) -> i64) -> Option<()> {
+        let (low, _) = medians(group.iter().map(|it| time(it) - it.uncertainty - ROUNDING_MS))?;
+        let (safe, high) = medians(group.iter().map(|it| time(it) + it.uncertainty + ROUNDING_MS))?;
+        let (median, _) = medians(group.iter().map(time))?;
+        let fitting = [self.origin, system].into_iter().find(|it| (low..=high).contains(it));
+        self.set(fitting.unwrap_or(median), Basis::Agreed);
+        self.lead = (self.origin - safe).max(0);
+        Some(())
+    }
+
+    /// Takes the first time after a start from peers that form no majority.
+    fn start_from_minority(&mut self, system: i64, peers: &[Reading], members: usize) {
+        // A time before the last known one comes from a peer that was suspended.
+        let is_possible = |time: &i64| Some(time + TOLERANCE_MS) >= self.stored;
+        let agreed = medians(peers.iter().filter_map(|it| it.agreed).filter(is_possible));
+        if let Some((origin, _)) = agreed {
+            self.set(origin, Basis::Agreed);
+        } else if !peers.is_empty() && peers.iter().all(|it| agree(it.effective(), system)) {
+            // No majority can disagree with half of the members.
+            let is_half = 2 * (peers.len() + 1) >= members;
+            self.set(system, if is_half { Basis::Agreed } else { Basis::Assumed });
+        }
+    }
+}

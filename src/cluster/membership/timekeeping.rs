@@ -1,0 +1,191 @@
+//! The upkeep of the cluster clock: it collects the readings of each membership round, stores the
+//! time for the next start, and reports a time that is not confirmed.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use prometheus::IntGauge;
+
+use quorate_base::env::{Clock, Monotonic, UnixMillis, blocking, log, metrics};
+use quorate_base::types::NodeId;
+use quorate_store::{Batch, Durability, Family, MetaStore, StoreError};
+
+use super::bootstrap::Membership;
+use super::cluster_clock::{ClusterClock, TimeFault, millis, origin_of};
+use super::facts;
+use super::layout_holder::LayoutHolder;
+use super::time_agreement::{Reading, TOLERANCE_MS};
+
+/// The local key of the last known time and the system clock's error.
+const CHECKPOINT_KEY: &[u8] = b"cluster_time";
+/// The interval between checkpoints while no clock jumps, in milliseconds.
+const CHECKPOINT_INTERVAL_MS: u64 = 60_000;
+/// The time after startup in which missing peers are not reported as a fault of the time.
+const REPORT_DELAY: Duration = Duration::from_secs(30);
+
+static CONFIRMED: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge(
+        "quorate_time_confirmed",
+        "1 if this node's time is confirmed, and 0 while the node has paused automatic deletions.",
+    )
+});
+static OFFSET: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge(
+        "quorate_time_offset_seconds",
+        "Seconds by which this node's system clock is ahead of cluster time; negative if behind.",
+    )
+});
+
+/// The cluster clock, with the state of its upkeep.
+pub(super) struct Timekeeper {
+    clock: Arc<ClusterClock>,
+    meta: Arc<dyn MetaStore>,
+    started: Monotonic,
+    /// The readings of the current round.
+    readings: Mutex<BTreeMap<NodeId, Reading>>,
+    stored: Mutex<Option<(UnixMillis, i64)>>,
+    /// The published value of [`facts::TIME_FAULT`].
+    reported: Mutex<Option<TimeFault>>,
+    /// The published start time.
+    start_time: Mutex<UnixMillis>,
+}
+
+impl ClusterClock {
+    /// Wraps the `system` clock of a starting node.
+    ///
+    /// # Errors
+    /// Returns an error if the metadata store cannot be read.
+    pub fn open(
+        system: Arc<dyn Clock>,
+        meta: &dyn MetaStore,
+        holder: &LayoutHolder,
+    ) -> Result<Arc<Self>, StoreError> {
+        let stored = meta.get(Family::Local, CHECKPOINT_KEY)?.and_then(|bytes| {
+            let (time, error) = bytes.split_first_chunk()?;
+            Some((UnixMillis(u64::from_le_bytes(*time)), i64::from_le_bytes(*error.first_chunk()?)))
+        });
+        Ok(Self::new(system, stored, holder.inspect(|it| it.members().len()).unwrap_or(0)))
+    }
+}
+
+impl Membership {
+    /// Makes the membership rounds maintain `clock`. Only the first call has an effect.
+    #[doc(hidden)]
+    pub fn keep_time(&self, clock: &Arc<ClusterClock>, meta: &Arc<dyn MetaStore>) {
+        self.timekeeper.get_or_init(|| Timekeeper {
+            clock: Arc::clone(clock),
+            meta: Arc::clone(meta),
+            started: clock.monotonic(),
+            readings: Mutex::default(),
+            stored: Mutex::default(),
+            reported: Mutex::default(),
+            start_time: Mutex::new(clock.wall()),
+        });
+    }
+
+    /// Takes this node's system clock as the time, durably, because an operator vouches for it.
+    ///
+    /// # Errors
+    /// Returns an error if the time cannot be stored. It still applies until the node restarts.
+    #[doc(hidden)]
+    pub async fn accept_system_clock(&self) -> Result<(), StoreError> {
+        let Some(keeper) = self.timekeeper.get() else { return Ok(()) };
+        keeper.clock.accept_system_clock();
+        self.report_time(keeper);
+        self.store_time(keeper, Durability::Synced).await
+    }
+
+    /// Returns this node's system time, and its agreed time if it has one.
+    pub(super) fn time_vote(&self) -> (UnixMillis, Option<UnixMillis>) {
+        self.timekeeper.get().map_or_else(|| (self.env.clock.wall(), None), |it| it.clock.vote())
+    }
+
+    /// Records the response of `peer` to a request that was sent at `sent`.
+    pub(super) fn note_time_vote(
+        &self,
+        peer: NodeId,
+        (system, agreed): (UnixMillis, Option<UnixMillis>),
+        sent: Monotonic,
+    ) {
+        let Some(keeper) = self.timekeeper.get() else { return };
+        let half = keeper.clock.monotonic().since(sent) / 2;
+        let (origin, uncertainty) = (|time| origin_of(time, sent + half), millis(half));
+        // The process may have been stopped between the response and this call.
+        if 2 * uncertainty < TOLERANCE_MS {
+            let (system, agreed) = (origin(system), agreed.map(origin));
+            keeper.readings.lock().insert(peer, Reading { system, agreed, uncertainty });
+        }
+    }
+
+    /// Updates the time from the readings of the round that began at `started`.
+    pub(super) async fn agree_on_time(&self, started: Monotonic) {
+        let Some(keeper) = self.timekeeper.get() else { return };
+        let (layout, me) = (self.holder.current(), self.identity().node);
+        let mut readings = std::mem::take(&mut *keeper.readings.lock());
+        readings.retain(|peer, _| layout.as_ref().is_none_or(|it| it.member(*peer).is_some()));
+        // A node that has not joined yet adds its own vote to those of the members.
+        let members = layout.map(|it| it.members().len() + usize::from(it.member(me).is_none()));
+        keeper.clock.apply_round(started, &readings, members);
+        self.report_time(keeper);
+        if members.is_some() {
+            self.checkpoint_time(keeper).await;
+        }
+    }
+
+    /// Stores the time if it has advanced, or if the system clock has jumped.
+    async fn checkpoint_time(&self, keeper: &Timekeeper) {
+        let (time, error) = keeper.clock.checkpoint();
+        let stored = *keeper.stored.lock();
+        let durability = match stored {
+            Some((_, before)) if (error - before).abs() > TOLERANCE_MS => Durability::Synced,
+            Some((before, _)) if time.0.abs_diff(before.0) < CHECKPOINT_INTERVAL_MS => return,
+            // Losing this write only makes the next downtime look longer.
+            _ => Durability::Derived,
+        };
+        if let Err(error) = self.store_time(keeper, durability).await {
+            log::debug!(%error, "failed to store the cluster time");
+        }
+    }
+
+    async fn store_time(
+        &self,
+        keeper: &Timekeeper,
+        durability: Durability,
+    ) -> Result<(), StoreError> {
+        let (time, error) = keeper.clock.checkpoint();
+        let (meta, mut batch) = (Arc::clone(&keeper.meta), Batch::new());
+        let value = [time.0.to_le_bytes(), error.to_le_bytes()].concat();
+        batch.put(Family::Local, CHECKPOINT_KEY, value);
+        let write = blocking(&self.env.tasks, move || meta.write(&[batch], durability));
+        write.await.unwrap_or(Err(StoreError::Stopping))?;
+        *keeper.stored.lock() = Some((time, error));
+        Ok(())
+    }
+
+    fn report_time(&self, keeper: &Timekeeper) {
+        let (clock, gossip) = (&keeper.clock, &self.env.gossip);
+        let (fault, uptime) = (clock.confirmed().err(), clock.monotonic().since(keeper.started));
+        CONFIRMED.set(i64::from(fault.is_none()));
+        OFFSET.set(clock.system_error() / 1_000);
+        let is_expected = self.holder.current().is_none()
+            || clock.is_starting()
+            || (fault == Some(TimeFault::Unconfirmed) && uptime < REPORT_DELAY);
+        let fault = fault.filter(|_| !is_expected);
+        let before = std::mem::replace(&mut *keeper.reported.lock(), fault);
+        if fault != before {
+            gossip.publish(facts::TIME_FAULT, fault.map(|it| it.to_string()).unwrap_or_default());
+        }
+        match (before, fault) {
+            (None, Some(reason)) => log::warn!(%reason, "paused automatic deletions"),
+            (Some(_), None) => log::info!("confirmed the time and resumed automatic deletions"),
+            _ => {}
+        }
+        let start_time = UnixMillis(clock.wall().0.saturating_add_signed(-millis(uptime)));
+        let before = std::mem::replace(&mut *keeper.start_time.lock(), start_time);
+        if start_time.0.abs_diff(before.0) > TOLERANCE_MS.unsigned_abs() {
+            gossip.publish("started", start_time.0.to_string());
+        }
+    }
+}
