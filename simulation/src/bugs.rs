@@ -96,6 +96,41 @@ pub const NAMED: &[Bug] = &[
         "a node may stop although the quorum needs it",
     ),
     test(
+        ("time-from-system-clock", "A node dates writes by its system clock."),
+        ("catalog", "cluster_time::retention_does_not_depend_on_the_clock_of_the_gateway"),
+        "I17: a retention period is too short",
+    ),
+    test(
+        ("boot-trusts-system-clock", "A starting node ignores its last known time."),
+        ("catalog", "cluster_time::node_that_boots_alone_stores_no_wrong_date"),
+        "an object has a wrong date",
+    ),
+    test(
+        ("sole-node-trusts-jump", "A sole node follows any jump of its clock."),
+        ("catalog", "cluster_time::sole_node_pauses_deletions_after_a_jump"),
+        "I17: a lease is deleted early",
+    ),
+    test(
+        ("suspension-unnoticed", "A resumed node ignores that its peers are ahead."),
+        ("catalog", "cluster_time::resumed_machine_does_not_shorten_retention"),
+        "I17: a retention period is too short",
+    ),
+    test(
+        ("hlc-stays-ahead", "The HLC is never set back."),
+        ("catalog", "cluster_time::timestamps_and_dates_recover_after_all_clocks_are_corrected"),
+        "timestamps stay in the future",
+    ),
+    test(
+        ("overwrite-keeps-future-date", "An overwrite is dated by its timestamp."),
+        ("catalog", "cluster_time::timestamps_and_dates_recover_after_all_clocks_are_corrected"),
+        "an object has a wrong date",
+    ),
+    test(
+        ("hlc-falls-below-fence", "The HLC is set back below a write fence."),
+        ("catalog", "cluster_time::fences_from_the_future_neither_block_nor_date_writes"),
+        "all writes are rejected",
+    ),
+    test(
         ("versioning-without-copies", "A replaced home enables versioning."),
         ("site_merge", "isolated_home_cannot_hide_a_later_write_below_a_version"),
         "an older write is current",

@@ -435,9 +435,9 @@ pub const TABLE: &[Entry] = &[
     ),
     test(
         Mutation::BelieveOwnClock,
-        ("lifecycle", "fast_clock_at_startup_does_not_end_retention_early"),
+        ("catalog", "cluster_time::node_without_confirmed_time_deletes_nothing"),
         1,
-        "a version is deleted before its retention period ends",
+        "a value is deleted before it expires",
     ),
     test(
         Mutation::DateByStamps,

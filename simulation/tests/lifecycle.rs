@@ -241,7 +241,7 @@ fn fast_clock_at_startup_does_not_end_retention_early() {
 }
 
 #[test]
-fn skewed_node_uses_peer_time_for_upload_ids_and_rejects_parts() {
+fn skewed_node_uses_peer_time_for_upload_ids_and_parts() {
     with_bucket(6, 3, |harness| async move {
         harness.advance_clock(1);
         harness.sleep_until(Duration::from_secs(30)).await;
@@ -257,14 +257,7 @@ fn skewed_node_uses_peer_time_for_upload_ids_and_rejects_parts() {
         assert!(named <= now.0 + 1_000, "{named} at {now:?}");
         let mut body = ReadyBody::new("part");
         let part = ahead.uploads().put_part(&bucket, &key("k"), upload, 1, &mut body).await;
-        assert!(part.is_err_and(|error| error.to_string().contains("CLOCK_SKEW")));
-        let mut body = ReadyBody::new("part");
-        harness
-            .catalog(2)
-            .uploads()
-            .put_part(&bucket, &key("k"), upload, 1, &mut body)
-            .await
-            .unwrap();
+        assert!(part.unwrap().head.modified.0.abs_diff(now.0) < 1_000);
     });
 }
 
@@ -281,6 +274,7 @@ fn version_keeps_parts_uploaded_through_a_previously_skewed_node() {
             (&harness.bucket, harness.catalog(1), harness.catalog(2));
         let clock = harness.cluster.world().wall(TestCluster::id(1)).unwrap();
         clock.jump(3 * HOUR_MILLIS);
+        once_ahead.coordinator().context().time().accept_system_clock();
         // This request generates a timestamp while the clock is ahead.
         drop(once_ahead.uploads().create(bucket, key("other"), NewObject::default()).await);
         clock.set_right();

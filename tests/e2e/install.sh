@@ -102,6 +102,7 @@ install_axe() { from_npm "$SDKS/axe" axe-core@4; }
 install_bubblewrap() { from_debian bwrap bubblewrap; }
 install_bindfs() { from_debian bindfs; }
 install_chromium() { [[ -n ${E2E_CHROMIUM:-} ]] || from_debian chromium; }
+install_faketime() { compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || apt_install libfaketime; }
 install_garage() { from_conda garage bin/garage garage=2.2; }
 install_helm() { from_conda helm bin/helm kubernetes-helm=4.2.0; }
 install_iproute2() { from_debian tc iproute2; }

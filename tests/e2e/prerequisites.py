@@ -19,6 +19,7 @@ FORMER_COMMITS = {
     "7b597d4": ("QUORATE_FORMER_BIN", "former"),
     "e5f7cb7": ("QUORATE_E5F7CB7_BIN", "former-e5f7cb7"),
     "0e08512": ("QUORATE_0E08512_BIN", "former-0e08512"),
+    "e010cb8": ("QUORATE_E010CB8_BIN", "former-e010cb8"),
 }
 # A test that uses one of these fixtures needs the prerequisite of the same name.
 FIXTURES = {"chromium", "minio"}

@@ -1,6 +1,7 @@
 //! Catalog tests on a simulated cluster: consistency levels, bucket changes, write conflicts, clock
 //! skew, lost data directories and slow disks.
 
+mod cluster_time;
 mod eventual_uploads;
 mod identities;
 mod ranges;
@@ -20,7 +21,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use quorate_base::env::metrics;
-use quorate_base::ring::PartitionCount;
+use quorate_base::ring::{Partition, PartitionCount};
 use quorate_base::types::{Key, NodeId, UploadId};
 use quorate_blob::{EXTENT_BYTES_MAX, STALL_MAX};
 use quorate_catalog::{
@@ -70,6 +71,11 @@ impl TestCluster {
         while self.cluster.node(World::node_id(number)).is_none() {
             self.world().time().sleep(Duration::from_millis(50)).await;
         }
+    }
+
+    /// Stops repair, which would raise the write fences to the current time.
+    async fn pause_repair(&self) {
+        self.node(1).repair.inventory(OperatorCommand::Pause).await.unwrap();
     }
 
     fn slow_down(&self, number: u8, by: Duration) {
@@ -244,7 +250,7 @@ fn wiped_member_does_not_count_toward_quorums_until_rebuilt() {
 }
 
 #[test]
-fn skewed_node_does_not_timestamp_sloppy_writes() {
+fn skewed_node_timestamps_sloppy_writes_with_cluster_time() {
     with_cluster(3, 2, |harness| async move {
         let bucket = harness.bucket(Level::Eventual).await;
         harness.world().wall(World::node_id(1)).unwrap().jump(20_000);
@@ -257,8 +263,8 @@ fn skewed_node_does_not_timestamp_sloppy_writes() {
         harness.crash(2);
         harness.crash(3);
         harness.sleep(6).await;
-        let alone = put(&harness.node(1), &bucket, "k", 100).await.unwrap_err().to_string();
-        assert!(alone.contains("CLOCK_SKEW"), "{alone}");
+        let alone = put(&harness.node(1), &bucket, "k", 100).await.unwrap();
+        harness.assert_is_now(alone.head.modified.0);
 
         harness.start(2).await;
         harness.start(3).await;
@@ -282,7 +288,7 @@ fn corrected_clock_does_not_block_writes_to_a_single_replica() {
             }
         };
         for number in [1, 2, 3] {
-            harness.world().wall(World::node_id(number)).unwrap().jump(600_000);
+            harness.force_jump(number, 600_000);
             drop(put(&harness.node(number), &bucket, "stamped", 100).await);
             harness.world().wall(World::node_id(number)).unwrap().set_right();
         }
@@ -295,7 +301,7 @@ fn corrected_clock_does_not_block_writes_to_a_single_replica() {
 }
 
 #[test]
-fn node_with_a_slow_clock_forwards_writes() {
+fn node_with_a_slow_clock_dates_writes_correctly() {
     with_cluster(3, 5, |harness| async move {
         let eventual = harness.bucket(Level::Eventual).await;
         let strict = eventual.at_level(Some(Level::Strict)).unwrap();
@@ -313,31 +319,12 @@ fn node_with_a_slow_clock_forwards_writes() {
 }
 
 #[test]
-fn keys_with_future_timestamps_are_writable_after_clock_correction() {
-    with_cluster(3, 3, |harness| async move {
-        let bucket = harness.bucket(Level::Strict).await;
-        for number in 1..=3 {
-            harness.world().wall(World::node_id(number)).unwrap().jump(3_600_000);
-        }
-        let early = put(&harness.node(1), &bucket, "k", 100).await.unwrap().head.modified;
-        for number in 1..=3 {
-            harness.world().wall(World::node_id(number)).unwrap().set_right();
-        }
-        harness.sleep(8).await;
-
-        let later = put(&harness.node(2), &bucket, "k", 200).await.unwrap().head.modified;
-
-        assert!(later >= early, "{later:?} must not be earlier than {early:?}");
-    });
-}
-
-#[test]
 fn corrected_clock_does_not_block_writes() {
     with_cluster(3, 4, |harness| async move {
         let bucket = harness.bucket(Level::Strict).await;
         for jumped in [vec![1], vec![1, 2, 3]] {
             for number in &jumped {
-                harness.world().wall(World::node_id(*number)).unwrap().jump(600_000);
+                harness.force_jump(*number, 600_000);
             }
             // The coordinator generates a timestamp whether or not the write succeeds.
             drop(put(&harness.node(1), &bucket, "stamped", 100).await);
@@ -360,14 +347,13 @@ fn corrected_clock_does_not_block_writes() {
 fn restarted_nodes_assign_timestamps_above_the_replaced_version() {
     with_cluster(3, 24, |harness| async move {
         let bucket = harness.bucket(Level::Strict).await;
-        let skew_all = |millis| {
-            let wall = |number| harness.world().wall(World::node_id(number)).unwrap();
-            (1..=3).for_each(|number| wall(number).jump(millis));
-        };
-        skew_all(3_600_000);
-        let early = put(&harness.node(1), &bucket, "k", 100).await.unwrap().head.modified;
-        (1..=3).for_each(|number| harness.crash(number));
-        skew_all(-3_600_000);
+        harness.pause_repair().await;
+        (1..=3).for_each(|number| harness.force_jump(number, 3_600_000));
+        put(&harness.node(1), &bucket, "k", 100).await.unwrap();
+        for number in 1..=3 {
+            harness.crash(number);
+            harness.world().wall(World::node_id(number)).unwrap().set_right();
+        }
         for number in 1..=3 {
             harness.start(number).await;
         }
@@ -375,7 +361,7 @@ fn restarted_nodes_assign_timestamps_above_the_replaced_version() {
 
         let later = put(&harness.node(2), &bucket, "k", 200).await.unwrap().head.modified;
 
-        assert!(later >= early, "{later:?} must not be earlier than {early:?}");
+        harness.assert_is_now(later.0);
         let key = Key::new(b"k".to_vec()).unwrap();
         assert_eq!(
             harness.node(3).catalog.head_object(&bucket, &key, None).await.unwrap().0.size,
@@ -896,6 +882,7 @@ fn write_through_a_slow_clock_supersedes_earlier_writes() {
             harness.sleep(1).await;
             put(&harness.node(2), &bucket, &name, 100).await.unwrap();
             harness.heal(&[1], &[2, 3]);
+            harness.node(1).coordinator.context().time().accept_system_clock();
 
             put(&harness.node(1), &bucket, &name, 200).await.unwrap();
 
@@ -1084,7 +1071,7 @@ fn completion_replaces_an_object_with_a_future_timestamp() {
     with_cluster(3, 26, |harness| async move {
         let bucket = harness.bucket(Level::Eventual).await;
         let key = Key::new(UPLOADED).unwrap();
-        harness.world().wall(World::node_id(1)).unwrap().jump(600_000);
+        harness.force_jump(1, 600_000);
         put(&harness.node(1), &bucket, UPLOADED, 50).await.unwrap();
         harness.world().wall(World::node_id(1)).unwrap().set_right();
         harness.sleep(30).await;
@@ -1251,7 +1238,12 @@ fn overwritten_object_is_freed_on_time_after_the_clocks_were_ahead() {
             rows.keys().filter(|(family, _)| *family == Family::Extents).count()
         };
         put(&harness.node(1), &bucket, "k", 30_000).await.unwrap();
-        (1..=3).for_each(|number| wall(number).jump(3 * 3_600_000));
+        (1..=3).for_each(|number| harness.force_jump(number, 3 * 3_600_000));
+        // A fence keeps the HLC ahead after the correction. No row belongs to its partition.
+        for node in [1, 2, 3].map(|number| harness.node(number)) {
+            let fences = &node.coordinator.replica().standings().floors;
+            fences.raise_fence(Partition(9_999), node.coordinator.context().now()).await.unwrap();
+        }
         put(&harness.node(1), &bucket, "stamped", 10).await.unwrap();
         (1..=3).for_each(|number| wall(number).set_right());
         harness.sleep(8).await;
@@ -1358,17 +1350,20 @@ fn scan_returns_each_prefix_once_and_fills_its_pages() {
 }
 
 #[test]
-fn slow_clock_blocks_the_change_from_sloppy_to_strong() {
+fn slow_clock_does_not_backdate_the_end_of_sloppy_writes() {
     with_cluster(3, 6, |harness| async move {
         let bucket = harness.bucket(Level::Quorum).await;
         harness.world().wall(World::node_id(1)).unwrap().jump(-60_000);
-        harness.sleep(8).await;
-        let registry = harness.node(2).registry().clone();
-        registry.set_level(&bucket, Level::Strict).await.unwrap();
+        // This verification would count if the slow clock dated the end.
+        let (node, partition) = (harness.node(2), None);
+        let since = node.coordinator.context().now();
+        node.repair.inventory(OperatorCommand::Start { partition, since }).await.unwrap();
+        harness.sleep(30).await;
+        node.registry().set_level(&bucket, Level::Strict).await.unwrap();
 
-        let rejected = registry.set_level(&bucket, Level::Strong).await.unwrap_err();
+        let rejected = node.registry().set_level(&bucket, Level::Strong).await.unwrap_err();
 
-        assert!(rejected.to_string().contains("CLOCK_SKEW"), "{rejected}");
+        assert!(rejected.to_string().contains("have not been verified"), "{rejected}");
     });
 }
 

@@ -487,6 +487,7 @@ fn run_with_skew(level: Level, seed: u64) -> SearchOutcome {
     with_cluster_of(5, 40 + seed, level, |harness| async move {
         for (number, minutes) in [(1, 4), (2, -3), (4, 9)] {
             harness.cluster.world().with_wall(id(number), |wall| wall.jump(minutes * 60_000));
+            harness.node(number).coordinator.context().time().accept_system_clock();
         }
         let clients = (0..10).map(|client| (u8::try_from(client % 5).unwrap() + 1, client));
         let work = join_all(clients.map(|client| run_client(&harness, &history, client)));

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use quorate_base::causality::HybridTime;
 use quorate_base::ring::Partition;
 use quorate_catalog::{NewObject, ObjectSettingsChange, WriteCondition};
 use quorate_cluster::tables::{
     CLOCK_DRIFT_MAX, Level, ReplicationError, RowKey, RowWrite, TableId, WritePurpose,
 };
+use quorate_network::net::FrameMetadata;
 use quorate_simulation::coverage::ArmedCrash;
 use quorate_store::Family;
 
@@ -146,12 +148,13 @@ fn paxos_round_repairs_a_row_blocked_by_a_promise() {
 fn fast_clock_does_not_advance_other_clocks() {
     with_cluster(53, Level::Strong, |harness| async move {
         harness.cluster.world().with_wall(id(1), |wall| wall.jump(540_000));
+        harness.node(1).coordinator.context().time().accept_system_clock();
         harness.put(1, "k", "of later", WriteCondition::Always).await.unwrap();
-        harness.sleep(5).await;
 
         for number in 2..=3 {
             let node = harness.node(number);
-            let timestamp = node.coordinator.context().now().millis();
+            // Taking a new timestamp would first set back an HLC that is ahead.
+            let timestamp = HybridTime(node.coordinator.context().outgoing().1).millis();
             let ahead = timestamp.saturating_sub(node.environment().clock.wall().0);
             assert!(u128::from(ahead) <= CLOCK_DRIFT_MAX.as_millis(), "{ahead} ms");
         }

@@ -293,10 +293,13 @@ impl Sites {
         time.sleep(Duration::from_millis(millis)).await;
     }
 
-    /// Moves the wall clocks of all nodes.
+    /// Moves the wall clocks of all nodes, and cluster time without waiting for a round.
     pub(super) fn jump(&self, millis: i64) {
         let cluster = self.cluster();
-        (1..=3).for_each(|node| cluster.world().with_wall(id(node), |wall| wall.jump(millis)));
+        for node in (1..=3).map(id) {
+            cluster.world().with_wall(node, |wall| wall.jump(millis));
+            cluster.node(node).unwrap().coordinator.context().time().accept_system_clock();
+        }
     }
 
     pub(super) fn set_link(&self, route: (usize, usize), link: Link) {
