@@ -58,6 +58,11 @@ pub const NAMED: &[Bug] = &[
         "I2: a sloppy write is lost",
     ),
     test(
+        ("voters-ignore-zones", "The metadata voters stay crowded in one zone."),
+        ("healing", "voters::voters_survive_the_larger_zone_of_four_nodes"),
+        "the voters lost their majority",
+    ),
+    test(
         (
             "sole-holder-ignored",
             "A replica serves rows whose only copy is on a member that is out.",

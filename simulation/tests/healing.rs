@@ -4,6 +4,7 @@
 mod absence;
 mod out_members;
 mod reserved_slots;
+mod voters;
 mod widening;
 
 use std::ops::Range;

@@ -146,15 +146,28 @@ impl Topology {
             && assignments.before.iter().all(|assignment| is_abandoned(assignment.node))
     }
 
-    /// Catches up this node as a metadata voter if it is joining the voter set. Returns false if
-    /// the catch-up is still incomplete.
-    async fn catch_up_as_voter(&self, layout: &Layout) -> Result<bool, ReplicationError> {
-        let local_assignments = &self.coordinator.replica().standings().tenures;
-        let Some(since) = local_assignments.joining(METADATA_PARTITION) else { return Ok(true) };
+    /// Returns whether this node is a metadata voter that must still merge the rows of the previous
+    /// voters. A voter that stays must do so if the set shrank to an even size, because a decided
+    /// row may then be on only half of the voters.
+    pub(super) fn is_voter_behind(&self, layout: &Layout) -> bool {
         let voters = layout.deciders();
+        self.coordinator.replica().standings().tenures.joining(METADATA_PARTITION).is_some()
+            || (voters.nodes.contains(&self.me())
+                && ReplicaAssignments::of_deciders(&voters).needs_settling()
+                && self.state.lock().settled.get(&METADATA_PARTITION) != Some(&voters.shift.epoch))
+    }
+
+    /// Catches up this node as a metadata voter. Returns false if the catch-up is still incomplete.
+    async fn catch_up_as_voter(&self, layout: &Layout) -> Result<bool, ReplicationError> {
+        if !self.is_voter_behind(layout) {
+            return Ok(true);
+        }
+        let local_assignments = &self.coordinator.replica().standings().tenures;
+        let since = local_assignments.joining(METADATA_PARTITION);
+        let (voters, local) = (layout.deciders(), since.is_none().then(|| self.me()));
         let (assignments, mut merged) = (ReplicaAssignments::of_deciders(&voters), BTreeSet::new());
         for source in voters.shift.before.iter().map(|assignment| assignment.node) {
-            if source == self.me() || has_merged_enough(&assignments, &merged, None) {
+            if source == self.me() || has_merged_enough(&assignments, &merged, local) {
                 continue;
             }
             if self.registry.agrees_with(source).await.unwrap_or(false)
@@ -163,11 +176,14 @@ impl Topology {
                 merged.insert(source);
             }
         }
-        if !has_merged_enough(&assignments, &merged, None) {
+        if !has_merged_enough(&assignments, &merged, local) {
             return Ok(false);
         }
-        local_assignments.note(METADATA_PARTITION, since).await?;
-        log::info!("this node became a metadata voter");
+        if let Some(since) = since {
+            local_assignments.note(METADATA_PARTITION, since).await?;
+            log::info!("this node became a metadata voter");
+        }
+        self.state.lock().settled.insert(METADATA_PARTITION, voters.shift.epoch);
         Ok(true)
     }
 }

@@ -1,5 +1,6 @@
 //! The range planner, a worker that gives erasure-coded buckets enough metadata replicas and spreads
-//! ranges over the cluster. It runs on the member that drives rebalances.
+//! ranges over the cluster. It also spreads the metadata voters over zones, if no other plan has
+//! done so. It runs on the member that drives rebalances.
 //!
 //! The planner starts an ordinary plan with unchanged members, so the usual rules move one replica at
 //! a time. It never replaces a plan, and it leaves the operator's staged changes as they are.
@@ -17,9 +18,11 @@ use futures_util::FutureExt;
 use quorate_base::types::NodeId;
 
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, probe};
+use quorate_base::reconfiguration::VoterCandidates;
 use quorate_base::ring::{
     CommittedPlan, Layout, LayoutDraft, LayoutVersion, Rebalance, ShardRange, Splits,
 };
+use quorate_cluster::membership::facts::GRAY_FAILURE_REVISION;
 
 use super::plan::HISTORY_MAX;
 use super::proposal::TopologyError;
@@ -29,13 +32,15 @@ use super::widening::{Widening, default_sharing_threshold};
 /// The description of the planner's plans in the layout history.
 pub const RANGE_PLAN_DESCRIPTION: &str = "place index ranges (automatic)";
 
+const VOTER_PLAN_DESCRIPTION: &str = "spread the metadata voters over zones (automatic)";
+
 /// The interval between two checks.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// The delay before ranges that were left out of a plan are placed again.
 const RETRY_DELAY: Duration = Duration::from_secs(20);
 
-/// Returns whether the plan in progress was started by the range planner.
+/// Returns whether the plan in progress only places ranges.
 #[must_use]
 pub fn is_range_plan(layout: &Layout) -> bool {
     layout.course().goal.is_some() && layout.course().history.last().is_some_and(is_range_entry)
@@ -50,6 +55,8 @@ fn is_range_entry(plan: &CommittedPlan) -> bool {
 struct PlannerState {
     /// The time at which the planner last had to leave ranges out of a placement.
     deferred: Option<Monotonic>,
+    /// The time at which the planner last started a plan for the voters.
+    voters_planned: Option<Monotonic>,
     /// The layout version, the count of bucket changes and the sharing threshold for which no
     /// bucket needed a change.
     satisfied: Option<(LayoutVersion, u64, usize)>,
@@ -95,6 +102,15 @@ impl Topology {
         self.is_up(node) && self.takes_writes(node)
     }
 
+    /// Returns whether a plan would now bring the voters closer to surviving the loss of a zone.
+    fn can_spread_voters(&self, layout: &Layout) -> bool {
+        let (candidates, voters) = (VoterCandidates::of(layout), layout.deciders().nodes);
+        candidates.can_spread(&voters)
+            && candidates.step(&voters, |node| self.can_gain_replicas(node)).is_some()
+            // A voter of an earlier release does not catch up when the set shrinks.
+            && matches!(self.coordinator.member_below(GRAY_FAILURE_REVISION), Ok(None))
+    }
+
     async fn plan_ranges(&self, state: &mut PlannerState) -> Result<(), TopologyError> {
         let Some(layout) = self.layout_for_splits() else { return Ok(()) };
         if self.driving_member(&layout) != Some(self.me()) {
@@ -111,6 +127,17 @@ impl Topology {
             }
             return Ok(());
         }
+        if state.voters_planned.is_none_or(|since| now.since(since) >= RETRY_DELAY)
+            && self.can_spread_voters(&layout)
+        {
+            // Every plan spreads the voters, so this plan needs no other change.
+            let mut next = layout.successor();
+            next.course.word = self.layout_nonce();
+            self.start_plan(&layout, &mut next, layout.splits().clone(), VOTER_PLAN_DESCRIPTION)?;
+            Box::pin(self.propose_layout(&layout, next)).await?;
+            state.voters_planned = Some(now);
+            return Ok(());
+        }
         if !layout.splits().needs_placement || !is_due || self.repair.progress().paused {
             return Ok(());
         }
@@ -120,7 +147,8 @@ impl Topology {
         next.course.word = self.layout_nonce();
         next.course.splits.needs_placement = placed.needs_placement;
         if !placed.ranges().eq(layout.splits().ranges()) {
-            self.start_range_plan(&layout, &mut next, placed)?;
+            self.start_plan(&layout, &mut next, placed, RANGE_PLAN_DESCRIPTION)?;
+            probe::sometimes("a plan places ranges");
         } else if placed.needs_placement {
             return Ok(());
         }
@@ -201,11 +229,12 @@ impl Topology {
     }
 
     /// Makes `placed` the target of `next`, which is the successor of `layout`.
-    fn start_range_plan(
+    fn start_plan(
         &self,
         layout: &Layout,
         next: &mut LayoutDraft,
         placed: Splits,
+        description: &str,
     ) -> Result<(), TopologyError> {
         let course = Rebalance { splits: placed, ..Rebalance::default() };
         let target = layout.succeeded(LayoutDraft { course, ..layout.successor() })?;
@@ -215,15 +244,14 @@ impl Topology {
         rebalance.automatic = true;
         rebalance.origin = layout.members().to_vec();
         // Only the latest automatic plan is listed, so that the operator's plans stay in the history.
-        rebalance.history.retain(|plan| !is_range_entry(plan));
+        rebalance.history.retain(|plan| plan.what != [description]);
         let surplus = (rebalance.history.len() + 1).saturating_sub(HISTORY_MAX);
         rebalance.history.drain(..surplus);
         rebalance.history.push(CommittedPlan {
             version: LayoutVersion(layout.version().0.saturating_add(1)),
             at: self.coordinator.context().clock.wall().0,
-            what: vec![RANGE_PLAN_DESCRIPTION.to_owned()],
+            what: vec![description.to_owned()],
         });
-        probe::sometimes("a plan places ranges");
         Ok(())
     }
 }

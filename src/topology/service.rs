@@ -19,7 +19,7 @@ use quorate_base::ring::{Epoch, Layout, LayoutVersion, Partition, Reassignment};
 use quorate_base::types::NodeId;
 use quorate_blob::Blobs;
 use quorate_cluster::membership::{Membership, facts};
-use quorate_cluster::tables::{Coordinator, Hints, METADATA_PARTITION, Repair};
+use quorate_cluster::tables::{Coordinator, Hints, Repair};
 use quorate_network::net::{HandlerError, Message, ServiceId};
 use quorate_registry::Registry;
 
@@ -334,11 +334,11 @@ impl Topology {
         // A rebuild may need an abandoned replica, so a plan that abandons nodes cannot wait for it.
         let rebuilt = &self.coordinator.replica().standings().rebuilt;
         let is_intact = |partition| rebuilt.has(partition) || !layout.course().lost.is_empty();
+        let decides = layout.deciders().nodes.contains(&me) && !self.is_voter_behind(layout);
         let state = self.state.lock();
         let mut progress = MoveProgress {
             learned: state.precopied.keys().copied().collect(),
-            decides: layout.deciders().nodes.contains(&me)
-                && assignments.joining(METADATA_PARTITION).is_none(),
+            decides,
             is_idle: self.hints.figures().values().all(|stats| stats.rows == 0)
                 && self.is_swept(layout, state.swept),
             ..MoveProgress::default()

@@ -69,7 +69,8 @@ pub struct BucketRedundancy {
 /// One way in which a bucket stores data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BucketPart {
-    /// The name: `metadata`, `replicated bodies`, or a code such as `4+2 bodies`.
+    /// The name: `metadata`, `replicated bodies`, a code such as `4+2 bodies`, or `metadata voters`
+    /// if the voters tolerate fewer failures than the data.
     pub name: String,
     /// The failures that this part survives.
     pub survives: Survival,

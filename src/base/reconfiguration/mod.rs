@@ -77,6 +77,7 @@ mod rules;
 mod splits;
 mod steps;
 mod vote;
+mod voters;
 
 pub use assignments::{
     ProposedReplica, ReassignmentError, ReplicaAssignment, ReplicaAssignments, ReplicaProgress,
@@ -89,6 +90,7 @@ pub use rules::{
 pub use splits::{SplitBuilder, SplitError};
 pub use steps::{MoveProgress, StepInput, advance, advance_with_min_length};
 pub use vote::Vote;
+pub use voters::VoterCandidates;
 
 #[cfg(test)]
 mod rebalance_tests;

@@ -218,6 +218,32 @@ proptest! {
     }
 
     #[test]
+    fn voters_survive_any_zone_and_then_stay(more in proptest::collection::vec(0_u8..4, 0..14)) {
+        // The first voters have the lowest IDs, so sorted zones crowd them together.
+        let mut zones = [&more[..], &[0, 1, 2]].concat();
+        zones.sort_unstable();
+        let mut all = members(&(1..).take(zones.len()).collect());
+        all.iter_mut().zip(&zones).for_each(|(it, zone)| it.zone = Zone::new(zone.to_string()));
+        let partitions = PartitionCount::new(PARTITIONS).unwrap();
+        let first = Layout::first(ClusterId::from_bytes([7; 16]), partitions, all.clone()).unwrap();
+        let run_plan = |layout: &Layout| {
+            let mut next = layout.successor();
+            next.course.goal = Some(Box::new(layout.next(all.clone()).unwrap()));
+            run_steps(layout.succeeded(next).unwrap(), &BTreeSet::new(), &[3].into(), STEPS_MAX)
+        };
+
+        let layout = run_plan(&first);
+
+        prop_assert!(layout.course().goal.is_none());
+        let voters = layout.deciders().nodes;
+        for lost in &all {
+            let left = voters.iter().filter(|it| layout.member(**it).unwrap().zone != lost.zone);
+            prop_assert!(left.count() * 2 > voters.len(), "{zones:?}: {voters:?}");
+        }
+        prop_assert_eq!(run_plan(&layout).deciders().nodes, voters);
+    }
+
+    #[test]
     fn leaving_voters_stay_until_a_new_member_is_up(before in names(1), new_node in 10_u8..=12) {
         let first = Layout::first(
             ClusterId::from_bytes([7; 16]),

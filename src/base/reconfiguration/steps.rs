@@ -18,13 +18,12 @@ use crate::ring::{
 use crate::types::{DiskId, NodeId};
 
 use super::assignments::{ProposedReplica, ReplicaAssignment, ReplicaAssignments, ReplicaProgress};
+use super::voters::VoterCandidates;
 
 /// The divisor that limits the share of partitions that one step reassigns. The share is small
 /// because in-flight requests to a reassigned partition must restart.
 const REASSIGNMENT_DIVISOR: usize = 16;
 
-/// The desired number of metadata voters, if the cluster has enough members.
-const TARGET_VOTER_COUNT: usize = 7;
 /// The number of leading replicas that must be up before two of them swap places. The replica that
 /// moves up joins again, so it needs the other two as sources.
 const SWAP_SOURCES: usize = 3;
@@ -411,8 +410,8 @@ impl<'a> NextLayoutBuilder<'a> {
         }
     }
 
-    /// Advances the metadata voter set by at most one step, replacing voters that are leaving the
-    /// cluster or are marked out.
+    /// Advances the metadata voter set by at most one step. Voters that are leaving the cluster or
+    /// are marked out are replaced first.
     fn advance_voters(&mut self) {
         let voters = self.layout.deciders();
         let assignments = ReplicaAssignments::of_deciders(&voters);
@@ -450,19 +449,12 @@ impl<'a> NextLayoutBuilder<'a> {
     }
 
     /// Returns the next voter set, or `None` if it should not change now. At most one voter leaves
-    /// per step. The set grows to an odd size where possible, because an even size tolerates no
-    /// additional failure.
+    /// per step.
     fn next_voters(&self, current: &[NodeId]) -> Option<Vec<NodeId>> {
-        let target = self.layout.course().goal.as_deref()?;
-        let stays =
-            |node: &NodeId| target.member(*node).is_some() && !self.layout.course().is_out(*node);
-        let members = target.members().iter().map(|member| member.node).filter(stays);
-        let mut new = members.clone().filter(|node| {
-            // Do not add a member that is down, because the change would have to wait for it.
-            !current.contains(node) && self.input.told.contains_key(node)
-        });
-        let mut next = current.to_vec();
-        let is_up = |node: &NodeId| self.input.told.contains_key(node);
+        self.layout.course().goal.as_ref()?;
+        let candidates = VoterCandidates::of(self.layout);
+        let stays = |node: &NodeId| candidates.contains(*node);
+        let is_up = |node: NodeId| self.input.told.contains_key(&node);
         // Absent voters leave first, starting with one that was still joining. If a running
         // voter left before them, the remaining voters might lack a majority, and no further step
         // could be decided.
@@ -475,26 +467,18 @@ impl<'a> NextLayoutBuilder<'a> {
             (!(is_lost && is_joining(node)), !is_lost)
         };
         let leaving = current.iter().enumerate().filter(|(_, node)| !stays(node));
-        if let Some((at, _)) = leaving.min_by_key(order) {
-            match new.next() {
-                Some(other) => next[at] = other,
-                None if current.iter().any(stays) => drop(next.remove(at)),
-                // No voter of the target layout would remain to decide the next step.
-                None => return None,
-            }
-            let running = next.iter().filter(|node| is_up(node)).count();
-            return (running >= majority(next.len())).then_some(next);
+        let Some((at, _)) = leaving.min_by_key(order) else {
+            return candidates.step(current, is_up);
+        };
+        let mut next = current.to_vec();
+        match candidates.best_addition(current, is_up) {
+            Some(other) => next[at] = other,
+            None if current.iter().any(stays) => drop(next.remove(at)),
+            // No voter of the target layout would remain to decide the next step.
+            None => return None,
         }
-        // The voters must survive as many failures as the bucket with the most metadata replicas.
-        let widest = target.splits().ranges().map(|range| usize::from(range.replicas)).max();
-        let wanted = members.count().min(TARGET_VOTER_COUNT.max(widest.unwrap_or(0)));
-        let wanted = if wanted.is_multiple_of(2) { wanted - 1 } else { wanted };
-        let more = if current.len().is_multiple_of(2) { 1 } else { 2 };
-        if current.len() >= wanted {
-            return None;
-        }
-        next.extend(new.take(more));
-        (next.len() == current.len() + more).then_some(next)
+        let running = next.iter().filter(|node| is_up(**node)).count();
+        (running >= majority(next.len())).then_some(next)
     }
 
     /// Completes the plan once all partitions and voters match the target layout, and all leaving

@@ -9,16 +9,20 @@ use std::sync::Arc;
 use crate::quorum::ability;
 use crate::start::Node;
 use quorate_admin::admin_api::{BucketPart, BucketRedundancy, Survival, Tolerance};
+use quorate_base::consensus::majority;
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::{Code, NodeId, Zone};
 use quorate_blob::fragment_write_quorum;
-use quorate_cluster::tables::{Level, ReplicaSet};
+use quorate_cluster::tables::{Level, METADATA_PARTITION, ReplicaSet};
 use quorate_registry::settings::KvMode;
 use quorate_registry::{BucketRecord, shards};
 use quorate_topology::UncountedReplicas;
 
 use super::health::availability::NodeAbility;
 use super::health::ranges::{metadata_replicas, replicas_needed};
+
+/// The name of the part that is listed only if it limits the bucket.
+const VOTERS: &str = "metadata voters";
 
 /// A layout with the failures that have already happened.
 pub(super) struct ClusterView<'a> {
@@ -159,6 +163,17 @@ impl ClusterView<'_> {
         unavailable.map(|bucket| bucket.name.to_string()).collect()
     }
 
+    /// Returns `data` with the tolerance of the metadata voters, if they tolerate less. Nodes serve
+    /// requests without a majority of the voters only for `cluster.auth_stale_max`.
+    fn limit_by_voters(&self, data: Survival) -> Option<Survival> {
+        let voters = self.layout.deciders().nodes;
+        let available = self.tolerance(METADATA_PARTITION, &voters, majority(voters.len()));
+        // Requests still succeed for a while after the majority is lost.
+        let available = available.or(Some(Tolerance { nodes: 0, zones: 0 }));
+        (smaller(data.available, available) != data.available)
+            .then_some(Survival { available, ..data })
+    }
+
     fn parts(&self, bucket: &BucketRecord) -> Vec<BucketPart> {
         let (layout, n, level) = (self.layout, usize::from(bucket.n), bucket.level);
         let bodies = layout.ring_partitions().map(|it| self.replicas(it, n, level));
@@ -171,6 +186,8 @@ impl ClusterView<'_> {
                 layout.ring_partitions().filter_map(|it| self.fragments(it, code, n, level));
             parts.push((format!("{code} bodies"), coded.reduce(weaker)));
         }
+        let data = parts.iter().filter_map(|(_, survives)| *survives).reduce(weaker);
+        parts.push((VOTERS.to_owned(), data.and_then(|it| self.limit_by_voters(it))));
         let part =
             |(name, survives): (String, Option<_>)| Some(BucketPart { name, survives: survives? });
         parts.into_iter().filter_map(part).collect()
@@ -188,7 +205,9 @@ impl Node {
         let parts = view.parts(&bucket);
         let survives = parts.iter().map(|part| part.survives).reduce(weaker)?;
         let nodes = |survival: Survival| survival.available.map(|it| it.nodes);
-        let limits = parts.iter().filter(|part| nodes(part.survives) == nodes(survives));
+        let limits = parts
+            .iter()
+            .filter(|part| nodes(part.survives) == nodes(survives) || part.name == VOTERS);
         let index = shards(&bucket).into_iter().flat_map(|it| layout.partitions_of_shard(&it));
         Some(BucketRedundancy {
             ranges: index.filter(|partition| partition.is_range()).count() as u32,

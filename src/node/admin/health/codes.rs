@@ -410,6 +410,11 @@ health_codes! {
             finding is critical if the reporting node has read or written an object under a Vault \
             key since it started.",
         action: "Start Vault, or correct `vault.url` and `vault.ca_file`.";
+    VotersZoneUnsafe = "VOTERS_ZONE_UNSAFE", Warning,
+        meaning: "The storage nodes span three or more zones, but the metadata voters would lose \
+            their majority with one of them.",
+        action: "The cluster spreads the voters once its members are up and upgraded. If a wide \
+            erasure code needs more voters than the small zones can balance, add nodes to those zones.";
 }
 
 impl HealthCode {

@@ -22,6 +22,7 @@ mod sites;
 mod slow_disks;
 mod stalls;
 mod targets;
+mod voters;
 
 #[cfg(test)]
 mod codes_tests;

@@ -53,6 +53,7 @@ impl Node {
         findings.extend(self.target_findings());
         findings.extend(self.catalog.class_faults().iter().map(class_finding));
         findings.extend(self.zone_unsafe_finding(peers));
+        findings.extend(self.voter_zone_finding());
         findings.extend(packing_finding(peers));
         findings.extend(self.upgrade_finding(peers));
         for peer in self.membership.strangers_among(peers) {

@@ -1,0 +1,50 @@
+//! Tests of the spread of metadata voters over zones.
+
+use quorate_base::types::Zone;
+use quorate_topology::StagedChange;
+
+use super::{KEYS, TestCluster, id, with_cluster};
+
+/// Puts each node into the zone with its letter, and then stops zone `a`.
+async fn lose_largest_zone(harness: &TestCluster, zones: &str) {
+    let set = |(number, zone): (u8, char)| StagedChange::Set {
+        node: id(number).to_string(),
+        capacity: None,
+        zone: Some(Zone::new(zone.to_string())),
+    };
+    harness.change((1..).zip(zones.chars()).map(set).collect()).await;
+    let version = harness.layout().version();
+    harness.sleep(30).await;
+    assert_eq!(harness.layout().version(), version, "the voters keep changing");
+
+    for (number, _) in (1..).zip(zones.chars()).filter(|(_, zone)| *zone == 'a') {
+        harness.cluster.crash(id(number));
+    }
+    harness.sleep(15).await;
+
+    let codes = harness.health_codes().await;
+    assert!(!codes.iter().any(|it| it == "NO_METADATA_QUORUM"), "the voters lost their majority");
+    harness.create_bucket("later", 3).await;
+    harness.assert_readable(KEYS).await;
+}
+
+#[test]
+fn voters_survive_the_larger_zone_of_four_nodes() {
+    with_cluster(4, None, async |harness| lose_largest_zone(harness, "bcaa").await);
+}
+
+#[test]
+fn seven_voters_shrink_to_three_if_two_zones_have_one_node() {
+    with_cluster(7, None, async |harness| {
+        lose_largest_zone(harness, "bcaaaaa").await;
+        assert_eq!(harness.layout().deciders().nodes.len(), 3);
+    });
+}
+
+#[test]
+fn voter_moves_to_a_zone_that_has_too_few() {
+    with_cluster(8, None, async |harness| {
+        lose_largest_zone(harness, "bbaaaacc").await;
+        assert_eq!(harness.layout().deciders().nodes.len(), 7);
+    });
+}
