@@ -197,7 +197,7 @@ benchmark-tenants: release ## Measure a tenant's latency beside a flood, with an
 e2e: build ## Run the end-to-end tests with real S3 clients (E2E_ARGS="test_listing.py")
 	tests/e2e/run.sh $(E2E_ARGS)
 
-upgrade-test: build ## Test rolling upgrades under load from commits 7b597d4, e5f7cb7 and 0e08512
+upgrade-test: build ## Test rolling upgrades under load from commits 7b597d4, e5f7cb7, 0e08512 and e010cb8
 	tests/e2e/run.sh -m upgrade $(E2E_ARGS)
 
 install-test: deps ## Install HEAD with cargo and store an object with it (PROGRAM=FILE tests that binary instead)

@@ -13,6 +13,7 @@ import json
 import pathlib
 import sys
 import tarfile
+from types import ModuleType
 from typing import Any
 
 import former
@@ -26,6 +27,8 @@ from site_pair import PATIENCE, copy_states, eventually, read, report
 Facts = dict[str, Any]
 
 FIXTURE = pathlib.Path(__file__).parent.parent / "fixtures" / "folders-0e08512.tar.xz"
+# The directory of a node's fast disk, which only later fixtures have.
+FAST_DISK = "ssd"
 NODES = {"east": 3, "west": 1}
 CLASSES = '[classes.STANDARD_IA]\ncode = "2+1"\n'
 # These settings make a small amount of data split and pack within seconds.
@@ -213,25 +216,27 @@ def start_fixture_cluster(cluster: Cluster) -> None:
     cluster.start()
 
 
-def write_archive(sites: dict[str, Cluster], facts: Facts) -> None:
-    with tarfile.open(FIXTURE, "w:xz", preset=9) as archive:
+def write_archive(path: pathlib.Path, sites: dict[str, Cluster], facts: Facts) -> None:
+    with tarfile.open(path, "w:xz", preset=9) as archive:
         for name, cluster in sites.items():
             for node in cluster.nodes:
-                archive.add(node.data_dir, name / node.data_dir.relative_to(cluster.folder), filter=former.needed)
+                for directory in filter(pathlib.Path.exists, (node.data_dir, node.folder / FAST_DISK)):
+                    archive.add(directory, name / directory.relative_to(cluster.folder), filter=former.needed)
         encoded = json.dumps(facts).encode()
         entry = tarfile.TarInfo("facts.json")
         entry.size = len(encoded)
         archive.addfile(entry, io.BytesIO(encoded))
 
 
-def make_fixture(binary: str) -> None:
-    sites = {name: Cluster(count, more_config=CLASSES + EAGER, binary=binary) for name, count in NODES.items()}
+def make_fixture(binary: str, data: ModuleType) -> None:
+    """Writes the fixture of `data`, which is this module or one that extends it."""
+    sites = {name: Cluster(count, more_config=data.CLASSES + EAGER, binary=binary) for name, count in NODES.items()}
     with contextlib.closing(sites["east"]) as east, contextlib.closing(sites["west"]) as west:
         for cluster in (east, west):
             start_fixture_cluster(cluster)
         first, remote = east.nodes[0], west.nodes[0]
-        facts = fill(east, west)
-        check(first, facts)
+        facts = data.fill(east, west)
+        data.check(first, facts)
 
         # The fixture must not record ports of this run. The disconnected sites then accumulate pending changes.
         set_endpoints(first, "east", [UNREACHABLE], [*east.nodes, remote])
@@ -246,8 +251,8 @@ def make_fixture(binary: str) -> None:
         facts |= {"ranges": ranges(first), "pack_offsets": pack_offsets(first)}
         for cluster in (east, west):
             cluster.kill_all()
-        write_archive(sites, facts)
+        write_archive(data.FIXTURE, sites, facts)
 
 
 if __name__ == "__main__":
-    make_fixture(sys.argv[1])
+    make_fixture(sys.argv[1], sys.modules[__name__])

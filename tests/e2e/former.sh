@@ -17,8 +17,10 @@ trap 'rm -rf "$source"' EXIT
 git archive "$COMMIT" | tar -x --touch -C "$source"
 cp config/quick.toml "$source/config/"
 eval "$(scripts/prebuilt-rocksdb.sh)"
-# Compiled dependencies are shared with the checkout. In these commits, the package `quorate` is the whole server.
+# Compiled dependencies are shared with the checkout. Up to 0e08512, the package `quorate` is the whole server.
+# Later commits have the checkout's crates. Another profile for the lowest crate gives them all other file names.
 export CARGO_BUILD_BUILD_DIR=${CARGO_TARGET_DIR:-$PWD/target} CARGO_INCREMENTAL=0
 cd "$source"
 ${CARGO:-cargo} --config config/quick.toml --config profile.release.package.quorate.opt-level=1 \
+    --config profile.release.package.quorate-base.codegen-units=3 \
     build --release --locked --workspace --bin quorate --target-dir "$target"

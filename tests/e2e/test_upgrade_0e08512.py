@@ -6,13 +6,14 @@ import pathlib
 import shutil
 import tarfile
 from collections.abc import Callable, Iterator
+from types import ModuleType
 
 import pytest
 from botocore.exceptions import ClientError
 
 import data_0e08512 as stored
 import former
-from cluster import Cluster, until
+from cluster import Cluster, Node, until
 from iam_accounts import allow, client, deny, policy
 from load import Load
 from prerequisites import former_binary
@@ -39,27 +40,37 @@ def new_webhook() -> Iterator[Callable[[], Webhook]]:
         yield start
 
 
-@pytest.fixture
-def unpacked(tmp_path: pathlib.Path) -> Iterator[Unpacked]:
-    """Both sites of the fixture on this release and still disconnected, and the facts that the fixture records."""
-    with tarfile.open(stored.FIXTURE) as archive:
+@contextlib.contextmanager
+def open_fixture(data: ModuleType, tmp_path: pathlib.Path, configure: Callable[[Node], None]) -> Iterator[Unpacked]:
+    """Yields both sites of a fixture on this release and still disconnected, and the facts that it records."""
+    with tarfile.open(data.FIXTURE) as archive:
         archive.extractall(tmp_path)
     facts = json.loads((tmp_path / "facts.json").read_text())
     # Without packing and with the default split size, every pack and range is one that the old release wrote.
-    config = stored.CLASSES + "[packing]\nenabled = false\n"
+    config = data.CLASSES + "[packing]\nenabled = false\n"
     sites = {name: Cluster(count, more_config=config) for name, count in stored.NODES.items()}
     with contextlib.closing(sites["east"]) as east, contextlib.closing(sites["west"]) as west:
         for name, cluster in sites.items():
             cluster.secret, cluster.key = facts["secrets"][name], tuple(facts["key"])
             for node in cluster.nodes:
-                shutil.move(tmp_path / name / node.data_dir.relative_to(cluster.folder), node.data_dir)
+                for directory in (tmp_path / name / node.folder.name).iterdir():
+                    shutil.move(directory, node.folder)
+                configure(node)
                 node.write_config()
             cluster.restart()
             for node in cluster.nodes:
                 node.wait("cluster")
-        yield east, west, facts
-        # Pytest shows this output only if the test has failed.
-        print(east.tails(), west.tails(), sep="\n\n")
+        try:
+            yield east, west, facts
+        finally:
+            # Pytest shows this output only if the test has failed.
+            print(east.tails(), west.tails(), sep="\n\n")
+
+
+@pytest.fixture
+def unpacked(tmp_path: pathlib.Path) -> Iterator[Unpacked]:
+    with open_fixture(stored, tmp_path, lambda _: None) as sites:
+        yield sites
 
 
 def test_the_fixture_opens_completely_and_survives_the_loss_of_a_node(unpacked: Unpacked) -> None:

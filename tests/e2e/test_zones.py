@@ -1,0 +1,63 @@
+"""A cluster with unequal zones survives the loss of its largest zone, as `bucket info` promises."""
+
+import time
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from cluster import Cluster, Node
+from membership import admin, fill, findings, kill_and_wait, read_all, small_cluster, wait_for  # noqa: F401
+from prerequisites import former_binary
+from site_pair import report
+from test_upgrade import upgrade
+
+ZONES = {1: "a", 2: "a", 3: "b", 4: "c"}
+# The lowest value of `cluster.auth_stale_max`.
+STALE_SECONDS = 60
+
+
+def redundancy(node: Node) -> dict[str, Any]:
+    return report(node, "bucket", "info", "kept")["redundancy"]
+
+
+def has_spread_voters(node: Node) -> bool:
+    layout = admin(node, "layout")[1]
+    return not layout["is_moving"] and sorted(it["zone"] for it in layout["members"] if it["decides"]) == list("abc")
+
+
+def lose_zone_a(cluster: Cluster, bodies: dict[str, bytes]) -> None:
+    survivor = cluster.nodes[2]
+    wait_for(survivor, lambda: all(map(has_spread_voters, cluster.nodes)))
+    assert "VOTERS_ZONE_UNSAFE" not in findings(survivor)
+    wait_for(survivor, lambda: redundancy(survivor)["survives"]["available"]["zones"] == 1)
+
+    kill_and_wait(*cluster.nodes[:2])
+
+    survivor.s3().create_bucket(Bucket="later")
+    assert read_all(survivor, "kept", bodies) == {200}
+
+
+def test_a_new_cluster_survives_its_largest_zone(request: pytest.FixtureRequest) -> None:
+    cluster = request.getfixturevalue("small_cluster")(4, ZONES)
+    lose_zone_a(cluster, fill(cluster.nodes[0], "kept", count=8))
+
+
+@pytest.mark.upgrade("e010cb8")
+def test_an_existing_cluster_reports_crowded_voters_and_spreads_them(request: pytest.FixtureRequest) -> None:
+    create: Callable[..., Cluster] = request.getfixturevalue("small_cluster")
+    cluster = create(4, ZONES, binary=former_binary("e010cb8"))
+    first, *others = cluster.nodes
+    bodies = fill(first, "kept", count=8)
+
+    upgrade(first)
+    assert "without zone a" in findings(first)["VOTERS_ZONE_UNSAFE"]["summary"]
+    wait_for(first, lambda: "metadata voters" in redundancy(first)["limited_by"])
+    assert redundancy(first)["survives"]["available"]["zones"] == 0
+
+    for node in others:
+        node.variables["QUORATE_CLUSTER__AUTH_STALE_MAX"] = f"{STALE_SECONDS}s"
+        upgrade(node)
+    lose_zone_a(cluster, bodies)
+    time.sleep(STALE_SECONDS)
+    assert read_all(others[-1], "kept", bodies) == {200}
