@@ -42,7 +42,7 @@ CLUSTER := scripts/local-cluster.sh
 	sites sites-stop sites-clean site-kill site-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
 	benchmark-events benchmark-kv benchmark-large-node benchmark-metadata benchmark-placement benchmark-report benchmark-tenants \
-	e2e upgrade-test install-test simulation mutations fuzz fuzz-guided \
+	e2e soak upgrade-test install-test simulation mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package image-test
 
 help: ## List all targets
@@ -196,6 +196,9 @@ benchmark-tenants: release ## Measure a tenant's latency beside a flood, with an
 
 e2e: build ## Run the end-to-end tests with real S3 clients (E2E_ARGS="test_listing.py")
 	tests/e2e/run.sh $(E2E_ARGS)
+
+soak: programs ## Run fresh simulation seeds and the slow tests that have waited longest (FOR=20m)
+	@scripts/soak.sh "$(if $(filter file,$(origin FOR)),20m,$(FOR))"
 
 upgrade-test: build ## Test rolling upgrades under load from commits 7b597d4, e5f7cb7, 0e08512 and e010cb8
 	tests/e2e/run.sh -m upgrade $(E2E_ARGS)

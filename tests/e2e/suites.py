@@ -1,26 +1,34 @@
 """A pytest plugin that selects the tests of `--suite`, and runs tests marked `alone` without other tests.
 
-Every test that is not marked `manual` belongs either to the quick suite or to exactly one share of the rotation.
+Every test that is not marked `manual` belongs either to the quick suite or to exactly one share of the rotation. The
+soak suite instead takes the lengthy tests that have not passed for the longest time.
 """
 
 import collections
 import dataclasses
+import datetime
 import fcntl
 import json
 import math
 import os
 import pathlib
+import random
 import subprocess
 from collections.abc import Container, Generator
+from typing import Any
 
 import pytest
 
-from prerequisites import FORMER_COMMITS
+from prerequisites import FORMER_COMMITS, former_binary
 
 BUDGET_SECONDS = 360
 # The assumed duration of a lengthy test that has no recorded duration.
 DEFAULT_SECONDS = 30
 DURATIONS_FILE = "durations.json"
+# The time at which each lengthy test last passed. The file is committed, so that all machines share one queue.
+LAST_PASSED_FILE = "last_passed.json"
+# The assumed duration of the build of an earlier commit.
+BUILD_SECONDS = 600
 SUMMARY = pytest.StashKey[str]()
 
 
@@ -33,11 +41,11 @@ class Share:
     seconds: int = 0
 
 
-def divide(commits: dict[str, str], durations: dict[str, int], indivisible: Container[str] = ()) -> list[Share]:
-    """Packs tests into shares, first fit. `commits` maps each test to the commit that it needs, or to "".
+def groups(commits: dict[str, str], durations: dict[str, int], indivisible: Container[str]) -> list[Share]:
+    """Returns the smallest units of selection. `commits` maps each test to the commit that it needs, or to "".
 
     The tests of a file stay together unless they exceed the budget, because they share fixtures. Tests in `indivisible`
-    stay together even then. Upgrade tests have their own shares, which leaves time for the build of their commit.
+    stay together even then.
     """
     files = collections.defaultdict(list)
     for test, commit in commits.items():
@@ -46,17 +54,44 @@ def divide(commits: dict[str, str], durations: dict[str, int], indivisible: Cont
     def seconds(tests: list[str]) -> int:
         return sum(durations.get(test, DEFAULT_SECONDS) for test in tests)
 
-    shares: list[Share] = []
+    found = []
     for (_, commit), tests in sorted(files.items()):
         together = seconds(tests) <= BUDGET_SECONDS or tests[0] in indivisible
-        for group in [tests] if together else [[test] for test in tests]:
-            limit = BUDGET_SECONDS - seconds(group)
-            share = next((share for share in shares if share.commit == commit and share.seconds <= limit), None)
-            if share is None:
-                shares.append(share := Share(commit))
-            share.tests += group
-            share.seconds += seconds(group)
+        found += [Share(commit, it, seconds(it)) for it in ([tests] if together else [[test] for test in tests])]
+    return found
+
+
+def divide(commits: dict[str, str], durations: dict[str, int], indivisible: Container[str] = ()) -> list[Share]:
+    """Packs tests into shares, first fit. Upgrade tests have their own shares, which leaves time for a build."""
+    shares: list[Share] = []
+    for group in groups(commits, durations, indivisible):
+        limit = BUDGET_SECONDS - group.seconds
+        share = next((share for share in shares if share.commit == group.commit and share.seconds <= limit), None)
+        if share is None:
+            shares.append(share := Share(group.commit))
+        share.tests += group.tests
+        share.seconds += group.seconds
     return shares
+
+
+def longest_waiting(config: pytest.Config, candidates: list[Share]) -> set[str]:
+    """Returns the tests that have waited longest and fit into --seconds, including the builds that they need."""
+    passed, left = read_json(config, LAST_PASSED_FILE), config.option.seconds
+    built = {"", *(commit for commit in FORMER_COMMITS if os.path.exists(former_binary(commit)))}
+    # Checkouts with the same record choose different tests among equals. The workers of one run must agree.
+    random.Random(os.environ.get("PYTEST_XDIST_TESTRUNUID")).shuffle(candidates)
+    selected, omitted = set(), []
+    for group in sorted(candidates, key=lambda it: min(passed.get(test, "") for test in it.tests)):
+        cost = group.seconds + (0 if group.commit in built else BUILD_SECONDS)
+        if cost <= left:
+            left -= cost
+            built.add(group.commit)
+            selected.update(group.tests)
+        else:
+            omitted.append(f"; the next in line is {group.tests[0]}, which needs {cost} s")
+    summary = f"soak: {len(selected)} lengthy tests take about {config.option.seconds - left} s"
+    config.stash[SUMMARY] = summary + next(iter(omitted), "")
+    return selected
 
 
 def rotation_number(config: pytest.Config) -> int:
@@ -70,8 +105,12 @@ def rotation_number(config: pytest.Config) -> int:
         raise pytest.UsageError(f"cannot select a share: {error}; set E2E_ROTATION to an integer") from error
 
 
-def read_durations(config: pytest.Config) -> dict[str, int]:
-    return json.loads((config.rootpath / DURATIONS_FILE).read_text())
+def read_json(config: pytest.Config, name: str) -> dict[str, Any]:
+    return json.loads((config.rootpath / name).read_text())
+
+
+def update_json(config: pytest.Config, name: str, entries: dict[str, Any]) -> None:
+    (config.rootpath / name).write_text(json.dumps(read_json(config, name) | entries, indent=2, sort_keys=True) + "\n")
 
 
 def commit_of(item: pytest.Item) -> str:
@@ -91,8 +130,13 @@ def select(config: pytest.Config, items: list[pytest.Item]) -> set[str]:
         return set(automatic)
     if config.option.suite == "quick":
         return automatic.keys() - lengthy.keys()
+    if config.option.suite == "essential":
+        return {test for test in lengthy if automatic[test].get_closest_marker("essential")}
     indivisible = {test for test in lengthy if automatic[test].get_closest_marker("indivisible")}
-    shares = divide(lengthy, read_durations(config), indivisible) or [Share("")]
+    durations = read_json(config, DURATIONS_FILE)
+    if config.option.suite == "soak":
+        return longest_waiting(config, groups(lengthy, durations, indivisible))
+    shares = divide(lengthy, durations, indivisible) or [Share("")]
     index = rotation_number(config) % len(shares)
     share = shares[index]
     config.stash[SUMMARY] = (
@@ -103,7 +147,9 @@ def select(config: pytest.Config, items: list[pytest.Item]) -> set[str]:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--suite", choices=("quick", "rotation", "all"), help="Run a suite, and fail on undeclared skips")
+    suites = ("quick", "essential", "soak", "rotation", "all")
+    parser.addoption("--suite", choices=suites, help="Run a suite, and fail on undeclared skips")
+    parser.addoption("--seconds", type=int, default=BUDGET_SECONDS, help="Limit the estimated time of the soak suite")
     parser.addoption("--record-durations", action="store_true", help=f"Update {DURATIONS_FILE} from this run")
 
 
@@ -111,8 +157,8 @@ def pytest_configure(config: pytest.Config) -> None:
     if hasattr(config, "workerinput"):
         # Each xdist worker has a subdirectory of the run's temporary directory.
         config.pluginmanager.register(MachineLock(pathlib.Path(config.option.basetemp).parent))
-    elif config.option.record_durations:
-        config.pluginmanager.register(DurationRecorder())
+    elif config.option.record_durations or config.option.suite == "soak":
+        config.pluginmanager.register(PassRecorder())
 
 
 def pytest_report_header(config: pytest.Config) -> list[str]:
@@ -153,8 +199,8 @@ class MachineLock:
             return (yield)
 
 
-class DurationRecorder:
-    """A recorder of the durations of lengthy tests that pass, including their setup and teardown."""
+class PassRecorder:
+    """A recorder of when lengthy tests pass, and of their durations including setup and teardown."""
 
     def __init__(self) -> None:
         self.reports: dict[str, list[pytest.TestReport]] = collections.defaultdict(list)
@@ -164,8 +210,12 @@ class DurationRecorder:
             self.reports[report.nodeid].append(report)
 
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        durations = read_durations(session.config)
-        for test, reports in self.reports.items():
-            if reports[-1].when == "teardown" and all(report.passed for report in reports):
-                durations[test] = math.ceil(sum(report.duration for report in reports))
-        (session.config.rootpath / DURATIONS_FILE).write_text(json.dumps(durations, indent=2, sort_keys=True) + "\n")
+        durations = {
+            test: math.ceil(sum(report.duration for report in reports))
+            for test, reports in self.reports.items()
+            if reports[-1].when == "teardown" and all(report.passed for report in reports)
+        }
+        now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%MZ")
+        update_json(session.config, LAST_PASSED_FILE, dict.fromkeys(durations, now))
+        if session.config.option.record_durations:
+            update_json(session.config, DURATIONS_FILE, durations)

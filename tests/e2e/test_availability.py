@@ -81,11 +81,8 @@ def test_any_two_owners_may_die_and_nothing_acknowledged_is_lost(new_cluster):
     equal = time.monotonic() - back
     print(f"{WRITES} writes in {written:.1f} s; hints gone after {drained:.1f} s, equal {equal:.1f} s")
     # A listing at the level eventual reads one replica, so all keys must have converged, and not only the sample.
-    first.cli("repair", "start", "--wait")
-    listed = 0
-    for page in cluster.nodes[1].s3().get_paginator("list_objects_v2").paginate(Bucket="sloppy"):
-        listed += len(page.get("Contents", []))
-    assert listed == WRITES
+    pages = cluster.nodes[1].s3().get_paginator("list_objects_v2").paginate(Bucket="sloppy")
+    until(lambda: sum(len(page.get("Contents", [])) for page in pages) == WRITES, 60, cluster.tails)
 
 
 def test_values_of_both_sides_stand_side_by_side_when_all_are_back(new_cluster):

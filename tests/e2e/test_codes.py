@@ -76,6 +76,7 @@ def six(new_cluster):
 
 
 @pytest.mark.lengthy
+@pytest.mark.essential
 def test_any_two_nodes_may_be_lost_and_more_may_be_away(six):
     nodes = six.nodes
     assert [extent["code"] for extent in kept(nodes[0], "small")] == [None]

@@ -138,6 +138,7 @@ def test_buckets_are_made_while_a_node_is_away_or_refused_without_a_trace(new_cl
         assert [b["Name"] for b in client.list_buckets()["Buckets"]] == ["before", "meanwhile"]
 
 
+@pytest.mark.essential
 def test_a_node_that_lost_its_whole_folder_harms_nobody(new_cluster):
     cluster = new_cluster(3)
     client = cluster.nodes[0].s3()

@@ -112,6 +112,7 @@ def fail_over_and_back(sites, backup_link, history):
 
 
 @pytest.mark.alone
+@pytest.mark.essential
 def test_split_brain_loses_no_version_and_no_lock(new_cluster):
     east, west = (new_cluster(3, s3_config='lifecycle_day = "1s"') for _ in range(2))
     sites, backup = SitePair(east, west, 0.030), new_cluster(1)

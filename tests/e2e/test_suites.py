@@ -21,7 +21,7 @@ class Project:
 
     def __init__(self, directory: pathlib.Path) -> None:
         self.directory = directory
-        for name in ("pytest.ini", "suites.py", "prerequisites.py", "durations.json"):
+        for name in ("pytest.ini", "suites.py", "prerequisites.py", "durations.json", "last_passed.json"):
             shutil.copy(HERE / name, directory)
         for name in ("install.sh", "former.sh"):
             (directory / name).write_text(INSTALLER)
@@ -65,7 +65,7 @@ def test_shares_contain_each_test_once_fit_the_budget_and_need_one_commit() -> N
 
 def test_the_quick_suite_and_consecutive_shares_run_every_test_once(project: Project) -> None:
     project.add("new")
-    project.add("slow", "lengthy")
+    project.add("slow", "lengthy", "essential")
     project.add("timed", "alone")
     project.add("upgrade", "upgrade('e5f7cb7')")
     project.add("huge", "manual('needs a large disk')")
@@ -74,7 +74,22 @@ def test_the_quick_suite_and_consecutive_shares_run_every_test_once(project: Pro
 
     assert shares == [["slow", "timed"], ["upgrade"]]
     assert names("PASSED", project.run("--suite", "quick")) == ["new"]
+    assert names("PASSED", project.run("--suite", "essential")) == ["slow"]
     assert names("PASSED", project.run("--suite", "all")) == ["new", "slow", "timed", "upgrade"]
+
+
+def test_soak_runs_the_tests_that_waited_longest_and_repeats_a_failure(project: Project) -> None:
+    for name in ("recent", "old", "never"):
+        project.add(name, "lengthy")
+    project.add("failing", "lengthy", body="assert False")
+    project.add("unbuilt", "upgrade('e5f7cb7')")
+    record = '{"test_old.py::test_it": "2001-01-01T00:00Z", "test_recent.py::test_it": "2002-01-01T00:00Z"}'
+    (project.directory / "last_passed.json").write_text(record)
+
+    for expected in ("never", "old", "recent"):
+        output = project.run("--suite", "soak", "--seconds", "60")
+        assert (names("PASSED", output), names("FAILED", output)) == ([expected], ["failing"])
+        assert "the next in line is test_unbuilt.py::test_it, which needs 630 s" in output
 
 
 def test_the_share_follows_the_commit_date(project: Project) -> None:
