@@ -9,12 +9,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
+use super::commit_history::CommitHistory;
 use super::driver::QueuedWriter;
 use super::error::StoreError;
 use super::meta::{Batch, Cached, Durability, Family, KeyRange, MetaStore, Operation};
@@ -162,6 +163,7 @@ pub(super) struct Committer {
     state: Mutex<State>,
     queue_capacity: Arc<Semaphore>,
     wake: Arc<Notify>,
+    pub(super) history: OnceLock<Arc<CommitHistory>>,
 }
 
 impl Committer {
@@ -173,6 +175,7 @@ impl Committer {
             state: Mutex::new(State::default()),
             queue_capacity: Arc::new(Semaphore::new(limits.queue_count_max.max(1))),
             wake: Arc::default(),
+            history: OnceLock::new(),
         }
     }
 
@@ -412,14 +415,17 @@ impl QueuedWriter for Committer {
     /// Commits groups until one is not full. The next run starts from an async thread, so groups
     /// grow while those threads are busy, and neither a lone write nor a backlog waits.
     fn run(&self) {
-        while let Some(group) = self.next_group() {
+        while let Some(mut group) = self.next_group() {
             let is_full = group.is_full;
             let timer = COMMIT_LATENCY.start_timer();
             let durability = match is_planted(Mutation::SkipRowSync) {
                 true => Durability::Derived,
                 false => Durability::Synced,
             };
-            let written = self.meta.write(&group.batches, durability);
+            let written = match self.history.get().filter(|_| durability == Durability::Synced) {
+                Some(history) => history.commit(&*self.meta, &mut group.batches),
+                None => self.meta.write(&group.batches, durability),
+            };
             timer.observe_duration();
             match written {
                 Ok(()) => self.finish(group),

@@ -32,14 +32,18 @@ mod rocks_stats;
 mod row_changes;
 mod wal_markers;
 
+mod commit_history;
 mod committer;
+mod corrupt_reads;
 mod driver;
 mod metrics;
 mod rows;
 mod scan_cache;
 mod segment;
 
+pub use commit_history::{CommitHistory, CommitId};
 pub use committer::CommitLimits;
+pub use corrupt_reads::CorruptRead;
 pub use descriptors::{max_connections_for_limit, max_peer_connections, raise_descriptor_limit};
 pub use disk::{Create, Disk, DiskFile, DiskSpace, Mounts};
 pub use error::StoreError;
@@ -57,8 +61,8 @@ pub use segment::{
     CachedExtent, CapacityUse, CheckedChunk, CompactionLimits, CompactionReport, CompactionStep,
     CorruptSpan, DiskChangeError, DiskCondition, DiskDetails, DiskDirectories, Disks,
     DisksDependencies, DrainingDisk, RecoveryReport, SETTLED_DEAD_PERCENT, ScrubReport,
-    SealedExtent, SegmentLog, SegmentOptions, SegmentStats, StoredExtent, TornTail,
-    UnregisteredExtent, VerifiedExtent, has_unflagged_missing_extents, note_boot,
+    SealedExtent, SegmentLog, SegmentOptions, SegmentStats, StoredExtent, SuspectSegments,
+    TornTail, UnregisteredExtent, VerifiedExtent, has_unflagged_missing_extents, note_boot,
 };
 
 #[cfg(test)]

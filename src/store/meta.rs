@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::corrupt_reads::CorruptRead;
 use super::error::StoreError;
 
 /// The initial capacity of a batch, which suffices for a PUT or a DELETE of a small object.
@@ -418,6 +419,12 @@ pub trait MetaStore: Send + Sync + 'static {
     /// table file are not counted, so a store without such files returns zero.
     fn approximate_bytes(&self, _family: Family, _range: &KeyRange) -> u64 {
         0
+    }
+
+    /// Returns the reads that have hit a corrupt block since the previous call.
+    #[doc(hidden)]
+    fn take_corrupt_reads(&self) -> Vec<CorruptRead> {
+        Vec::new()
     }
 
     /// Returns size statistics for `/metrics`.

@@ -24,6 +24,7 @@ use rocksdb::{
     ReadOptions, ReadTier, WriteBatch, WriteBufferManager, WriteOptions, properties,
 };
 
+use super::corrupt_reads::CorruptRead;
 use super::error::StoreError;
 use super::inline_reads::InlineReads;
 use super::meta::{
@@ -63,6 +64,7 @@ pub struct RocksMeta {
     synced: AtomicU64,
     /// The error of the first failed write or sync. Once it is set, all writes are rejected.
     stopped: Mutex<Option<String>>,
+    corrupt_reads: Mutex<Vec<CorruptRead>>,
 }
 
 impl RocksMeta {
@@ -112,6 +114,7 @@ impl RocksMeta {
             inline_reads: InlineReads::default(),
             synced: AtomicU64::new(0),
             stopped: Mutex::new(None),
+            corrupt_reads: Mutex::default(),
         })
     }
 
@@ -122,13 +125,17 @@ impl RocksMeta {
         })
     }
 
-    fn read_error(&self, error: &rocksdb::Error) -> StoreError {
+    fn read_error(&self, error: &rocksdb::Error, read: CorruptRead) -> StoreError {
         let path = self.path.clone();
         let reason = error.to_string();
         match error.kind() {
             ErrorKind::Corruption => {
                 CORRUPT_ROWS.inc();
                 log::error!(path = %path.display(), reason, "failed to read a corrupt row");
+                let mut reads = self.corrupt_reads.lock();
+                if reads.len() < CorruptRead::COUNT_MAX && !reads.contains(&read) {
+                    reads.push(read);
+                }
                 StoreError::Damaged { path, reason }
             }
             _ => StoreError::Io { action: "read rows in", path, reason },
@@ -176,6 +183,7 @@ impl RocksMeta {
     fn visit_rows(
         &self,
         mut rows: DBRawIterator<'_>,
+        family: Family,
         range: &KeyRange,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), StoreError> {
@@ -187,7 +195,7 @@ impl RocksMeta {
                 Visit::Stop => return Ok(()),
             }
         }
-        rows.status().map_err(|error| self.read_error(&error))
+        rows.status().map_err(|error| self.read_error(&error, CorruptRead::of_range(family, range)))
     }
 
     fn rows_estimated(&self, family: Family) -> u64 {
@@ -202,13 +210,15 @@ impl RocksMeta {
 
 impl MetaStore for RocksMeta {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
+        let failed =
+            |error: rocksdb::Error| self.read_error(&error, CorruptRead::of_row(family, key));
         let family = self.family(family)?;
         if is_async_thread()
             && let Ok(value) = self.database.get_cf_opt(family, key, &self.memory_only)
         {
             return Ok(value.map(Bytes::from));
         }
-        let read = || self.database.get_cf(family, key).map_err(|error| self.read_error(&error));
+        let read = || self.database.get_cf(family, key).map_err(failed);
         Ok(self.read_disk(read)?.map(Bytes::from))
     }
 
@@ -218,6 +228,8 @@ impl MetaStore for RocksMeta {
         range: &KeyRange,
         visit: &mut dyn FnMut(&[u8]),
     ) -> Result<(), StoreError> {
+        let failed =
+            |error: rocksdb::Error| self.read_error(&error, CorruptRead::of_range(family, range));
         let family = self.family(family)?;
         let mut seek = |tier| {
             let mut options = bounded_read_options(range);
@@ -229,7 +241,7 @@ impl MetaStore for RocksMeta {
         if is_async_thread() && seek(ReadTier::BlockCache).is_ok() {
             return Ok(());
         }
-        self.read_disk(|| seek(ReadTier::All).map_err(|error| self.read_error(&error)))
+        self.read_disk(|| seek(ReadTier::All).map_err(failed))
     }
 
     fn get_cached(&self, family: Family, key: &[u8]) -> Result<Cached, StoreError> {
@@ -242,7 +254,7 @@ impl MetaStore for RocksMeta {
                 UNCACHED_ROW_READS.inc();
                 Ok(Cached::Unknown)
             }
-            Err(error) => Err(self.read_error(&error)),
+            Err(error) => Err(self.read_error(&error, CorruptRead::of_row(family, key))),
         }
     }
 
@@ -258,7 +270,7 @@ impl MetaStore for RocksMeta {
         options.fill_cache(family != Family::Unrefs);
         self.read_disk(|| {
             let rows = self.database.raw_iterator_cf_opt(self.family(family)?, options);
-            self.visit_rows(rows, range, visit)
+            self.visit_rows(rows, family, range, visit)
         })
     }
 
@@ -285,7 +297,7 @@ impl MetaStore for RocksMeta {
                 Visit::Stop => return Ok(()),
             }
         }
-        rows.status().map_err(|error| self.read_error(&error))
+        rows.status().map_err(|error| self.read_error(&error, CorruptRead::of_range(family, range)))
     }
 
     fn scan_together(
@@ -297,7 +309,7 @@ impl MetaStore for RocksMeta {
         let view = self.database.snapshot();
         for (family, range) in ranges {
             let rows = view.raw_iterator_cf_opt(self.family(*family)?, bounded_read_options(range));
-            self.visit_rows(rows, range, &mut |key, value| visit(*family, key, value))?;
+            self.visit_rows(rows, *family, range, &mut |key, value| visit(*family, key, value))?;
         }
         Ok(())
     }
@@ -352,6 +364,10 @@ impl MetaStore for RocksMeta {
             self.family(family).map(|it| self.database.get_approximate_sizes_cf(it, &ranges))
         });
         sizes.into_iter().flatten().sum()
+    }
+
+    fn take_corrupt_reads(&self) -> Vec<CorruptRead> {
+        std::mem::take(&mut *self.corrupt_reads.lock())
     }
 
     fn working_room(&self) -> u64 {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::commit_history::CommitHistory;
 use super::committer::{CommitLimits, CommitWait, Committer, ObservedRow};
 use super::driver;
 use super::error::StoreError;
@@ -56,6 +57,12 @@ impl Rows {
         let task = driver::start("row committer", &committer, Arc::clone(&tasks));
         let reads = Arc::new(Semaphore::new(CONCURRENT_READS_MAX));
         Self { inner: Arc::new(Inner { committer, tasks, reads, _task: task }) }
+    }
+
+    /// Records all further commits in `history`.
+    #[doc(hidden)]
+    pub fn number_commits(&self, history: Arc<CommitHistory>) {
+        self.inner.committer.history.get_or_init(|| history);
     }
 
     /// Returns the durable value of a row. This may block on disk I/O, so do not use it on the

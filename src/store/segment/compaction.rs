@@ -402,7 +402,7 @@ impl Inner {
     }
 
     /// Surveys `victims`. If one of their index rows is corrupt, they are deferred, so that they do
-    /// not block the other segments until the scrubber has had the row repaired.
+    /// not block the other segments until the row is repaired.
     async fn begin_round(
         self: &Arc<Self>,
         state: &mut CompactionState,
@@ -419,6 +419,7 @@ impl Inner {
         let round = self.blocking(begin).await;
         if matches!(round, Err(StoreError::Damaged { .. })) {
             for number in numbers {
+                self.group.suspects.insert(self.usage.disk(), number);
                 let live = self.usage.segment(number).unwrap_or_default().live;
                 state.defer(number, live, DeferReason::Corrupt);
             }

@@ -109,6 +109,12 @@ impl SegmentFiles {
         Ok(file)
     }
 
+    /// Closes a cached file, so that the next read opens it by name. Blocks the calling thread.
+    pub(super) fn close(&self, number: SegmentNumber) {
+        let file = self.open.lock().files.remove(&number);
+        drop(file);
+    }
+
     /// Removes a segment permanently. The removal is durable once the directory is synced.
     pub(super) fn remove(&self, number: SegmentNumber) -> Result<(), StoreError> {
         let name = number.file_name();

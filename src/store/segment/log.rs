@@ -117,7 +117,7 @@ impl SegmentLog {
         group: LogGroup,
     ) -> Result<(Self, RecoveryReport), StoreError> {
         let files = Arc::new(SegmentFiles::new(disk, group.logs));
-        let shared_index = group.shared_index.clone();
+        let LogGroup { shared_index, suspects, .. } = group.clone();
         let (recovering, rows) = (Arc::clone(&files), Arc::clone(&meta));
         let reserve = Reserve { segment: options.segment_size.0, metadata: meta.working_room() };
         let runner = Arc::clone(&tasks);
@@ -126,7 +126,8 @@ impl SegmentLog {
                 Some(shared_index) => shared_index.attach(options.disk)?,
                 None => UsageTracker::load(options.disk, Arc::clone(&rows))?,
             };
-            let recovered = recover(&recovering, &*rows, &usage, shared_index.as_deref())?;
+            let recovered =
+                recover(&recovering, &*rows, &usage, shared_index.as_deref(), &suspects)?;
             // The writer is created on an async thread, so its file must already be open.
             recovered.active.map(|it| recovering.get_or_open(it.segment)).transpose()?;
             Ok((recovered, usage, Arc::new(Headroom::open(recovering, reserve, runner)?)))

@@ -21,7 +21,8 @@
 //!   their checksum, they are retained, reported and counted as corruption. The scan then resumes
 //!   at the next valid header. An extent whose seal may have been in the corrupt range returns
 //!   `Damaged` and is never reported as absent. Writing continues in a new segment. Startup does
-//!   not check the bytes before the position; reads detect corruption there.
+//!   not check the bytes before the position; reads detect corruption there. A missing or truncated
+//!   file becomes suspect (`suspects.rs`), which makes repair examine its extents.
 //! - *A seal survives a crash but one of its chunks does not.* It is unknown whether the extent was
 //!   acknowledged, so reads of that chunk return `Damaged`.
 //! - *A read is misdirected*, or a client stores bytes that look like a record or a whole segment
@@ -90,6 +91,7 @@
 mod cache_eviction;
 mod compaction;
 mod disks;
+mod file_check;
 mod files;
 mod headroom;
 mod index;
@@ -107,6 +109,7 @@ mod scrub;
 mod shared_index;
 mod stored_totals;
 mod survey;
+mod suspects;
 mod tail_rewrite;
 mod totals;
 mod unregistered;
@@ -128,6 +131,7 @@ pub use recovery::{CorruptSpan, RecoveryReport, TornTail};
 pub use schedule::SETTLED_DEAD_PERCENT;
 pub use scrub::ScrubReport;
 pub use stored_totals::note_boot;
+pub use suspects::SuspectSegments;
 
 use super::error::StoreError;
 use bytes::Bytes;

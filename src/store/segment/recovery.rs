@@ -12,6 +12,7 @@ use super::reader::read_checked;
 use super::record::{FileHeader, HEADER_LENGTH, RecordAddress, RecordKind};
 use super::scan::{BadSpan, FoundSeal, LostRecords, SegmentScan, scan};
 use super::shared_index::SharedIndex;
+use super::suspects::SuspectSet;
 use super::tail_rewrite::rewrite_tail;
 use super::totals::CountedKeys;
 use super::usage::UsageTracker;
@@ -90,7 +91,9 @@ pub(super) fn recover(
     meta: &dyn MetaStore,
     usage: &Arc<UsageTracker>,
     shared_index: Option<&SharedIndex>,
+    suspect_segments: &SuspectSet,
 ) -> Result<RecoveredLog, StoreError> {
+    suspect_segments.load(meta)?;
     let mut numbers: Vec<SegmentNumber> =
         files.disk().list()?.iter().filter_map(|name| SegmentNumber::parse(name)).collect();
     let (disk, stored_position) = (usage.disk(), usage.position());
@@ -99,6 +102,7 @@ pub(super) fn recover(
         files,
         disk,
         shared_index,
+        suspect_segments,
         last: numbers.last().copied(),
         replay: Replay::default(),
         report: RecoveryReport {
@@ -111,12 +115,19 @@ pub(super) fn recover(
         && !numbers.contains(&stored_position.segment)
     {
         recovery.record_corruption(stored_position.segment, 0, stored_position.offset);
+        suspect_segments.insert_short(disk, stored_position.segment, 0);
     }
     let start = stored_position.unwrap_or(RecordAddress { segment: SegmentNumber(0), offset: 0 });
     for number in numbers.iter().copied().filter(|number| *number >= start.segment) {
         let from = if number == start.segment { start.offset } else { 0 };
         usage.set_length(number, recovery.segment(number, from)?);
     }
+    for (number, segment) in &usage.totals().segments {
+        if segment.live > 0 && numbers.binary_search(number).is_err() {
+            suspect_segments.insert_short(disk, *number, 0);
+        }
+    }
+    suspect_segments.store(meta);
     // The writer will append to the last segment, whose directory entry may not be durable yet.
     files.disk().sync_folder()?;
     let recovered = recovery.finish(meta, stored_position, usage)?;
@@ -165,6 +176,7 @@ struct Recovery<'a> {
     files: &'a SegmentFiles,
     disk: DiskId,
     shared_index: Option<&'a SharedIndex>,
+    suspect_segments: &'a SuspectSet,
     last: Option<SegmentNumber>,
     replay: Replay,
     report: RecoveryReport,
@@ -190,6 +202,7 @@ impl Recovery<'_> {
         }
         if found.length < from {
             self.record_corruption(number, found.length, from);
+            self.suspect_segments.insert_short(self.disk, number, found.length);
             self.replay.corrupt_spans.push((
                 RecordAddress { segment: number, offset: found.length },
                 LostRecords::Anything,
@@ -197,6 +210,7 @@ impl Recovery<'_> {
         }
         if found.header == FileHeader::Corrupt {
             self.record_corruption(number, 0, HEADER_LENGTH.min(found.length));
+            self.suspect_segments.insert(self.disk, number);
         }
         if let Some(truncate_at) = self.truncation_offset(number, &found) {
             file.truncate(truncate_at)?;

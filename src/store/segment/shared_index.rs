@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use super::FragmentKey;
 use super::index::{chunks_key, disk_in_chunks_key, extent_key};
 use super::stored_totals;
+use super::suspects::SuspectSet;
 use super::unregistered::UnregisteredQueue;
 use super::usage::UsageTracker;
 use crate::error::StoreError;
@@ -33,6 +34,7 @@ pub(super) struct LogGroup {
     pub(super) logs: usize,
     /// Held by the log that is recounting the totals of all logs.
     pub(super) counting: Arc<Mutex<()>>,
+    pub(super) suspects: Arc<SuspectSet>,
 }
 
 impl LogGroup {
@@ -43,6 +45,7 @@ impl LogGroup {
             shared_index: None,
             logs: 1,
             counting: Arc::default(),
+            suspects: Arc::default(),
         }
     }
 }

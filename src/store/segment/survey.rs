@@ -98,6 +98,10 @@ impl Inner {
             Err(error @ StoreError::TooManyFiles { .. }) => return Err(error),
             listed => listed.unwrap_or_default(),
         };
+        if (1..before.length).contains(&file.length) {
+            self.group.suspects.insert_short(self.usage.disk(), number, file.length);
+            self.group.suspects.store(self.reader.meta());
+        }
         if file.length != before.length && file.length > 0 {
             self.usage.update(number, |segment| segment.length = file.length);
         }

@@ -16,6 +16,7 @@ use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
 use crate::segment::index::{disk_in_chunks_key, position_key};
 use crate::segment::inventory::list_stored_extents;
+use crate::segment::suspects::SUSPECTS_KEY;
 use crate::segment::{FragmentKey, SealedExtent, SegmentLog, StoredExtent};
 use quorate_base::env::log;
 use quorate_base::types::{DiskId, ExtentId};
@@ -39,7 +40,8 @@ pub(super) const UNFLAGGED_KEY: &[u8] = b"disks|unflagged";
 /// # Errors
 /// Returns an error if the metadata store cannot be read.
 pub fn has_unflagged_missing_extents(meta: &dyn MetaStore) -> Result<bool, StoreError> {
-    Ok(meta.get(Family::Local, UNFLAGGED_KEY)?.is_some())
+    Ok(meta.get(Family::Local, UNFLAGGED_KEY)?.is_some()
+        || meta.get(Family::Local, SUSPECTS_KEY)?.is_some())
 }
 
 /// A disk whose extents must be transferred to the other disks.
@@ -131,14 +133,14 @@ impl Disks {
     }
 
     /// Records the number of offline disks that still have unflagged extents.
-    /// [`has_unflagged_missing_extents`] reports whether that number is nonzero. The write is not
+    /// [`has_unflagged_missing_extents`] is true while that number is nonzero. The write is not
     /// synced, because startup recomputes it.
     ///
     /// # Errors
     /// Returns an error if the metadata store fails.
     pub async fn note_unflagged(&self, disks: usize) -> Result<(), StoreError> {
         let has_unflagged = disks > 0;
-        if has_unflagged_missing_extents(self.meta())? == has_unflagged {
+        if self.meta().get(Family::Local, UNFLAGGED_KEY)?.is_some() == has_unflagged {
             return Ok(());
         }
         let mut batch = Batch::new();

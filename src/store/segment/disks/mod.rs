@@ -25,6 +25,7 @@
 //!    are removed only after the retirement is durable.
 
 mod capacity;
+mod damage;
 mod discovery;
 mod drain;
 mod media;
