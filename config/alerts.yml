@@ -126,11 +126,18 @@ groups:
         annotations:
           summary: "Writes on this node are blocked by an fsync that does not complete. Check its disk and the kernel log."
       - alert: QuorateDamage
-        expr: quorate_store_damaged_reads_total > 0 or quorate_store_damaged_rows_total > 0 or quorate_scrub_damaged_total > 0
+        expr: >-
+          quorate_store_damaged_reads_total > 0 or quorate_store_damaged_rows_total > 0 or quorate_scrub_damaged_total > 0
+          or quorate_extents_damaged_total > 0 or quorate_inline_mended_total > 0
         labels:
           severity: critical
         annotations:
           summary: "This node found corrupt data on its disk. The data is repaired from other replicas, but the disk should be replaced."
+      - alert: QuorateDamageUnrepaired
+        expr: quorate_damage_pending > 0
+        for: 15m
+        annotations:
+          summary: "This node has damaged data that is not repaired yet (kind={{ $labels.kind }}). Run 'quorate status'."
       - alert: QuorateNotProven
         # The threshold is three times the default repair.interval. The value -1 means that a partition was never verified.
         expr: quorate_repair_oldest_proof_seconds > 1800 or quorate_repair_oldest_proof_seconds < 0

@@ -36,8 +36,7 @@ use super::extent::{LOCAL_SLOT, extent_of};
 use super::extent_row::{ExtentRow, ExtentState};
 use super::stranded::StrandedSet;
 
-/// Maximum number of suspect extents. Further corrupt extents are not recorded, but a later read or
-/// scrub detects them again.
+/// Maximum number of suspect extents. The segments of further corrupt extents become suspect.
 const SUSPECTS_MAX: usize = 100_000;
 
 /// The prefix of the keys in [`Family::Local`] that name the queued fetches of corrupt extents. With
@@ -136,6 +135,12 @@ impl ExtentWriteHook {
         self.suspects.lock().contains(&extent)
     }
 
+    /// Counts the suspect extents, except for those that are known to be garbage.
+    pub(super) fn referenced_suspects(&self) -> usize {
+        let suspects = self.suspects.lock().clone();
+        suspects.into_iter().filter(|extent| !self.stranded.is_unreferenced(*extent)).count()
+    }
+
     /// Returns a signal that is notified when a fetch is queued.
     pub(super) fn queued(&self) -> &Arc<Notify> {
         &self.queued
@@ -158,8 +163,10 @@ impl ExtentWriteHook {
         }
     }
 
-    fn delete_local_extent(&self, extent: ExtentId, batch: &mut Batch) {
-        delete_local_extent(&self.segments, extent, batch);
+    /// Adds the local deletion of an extent's bytes and record to `batch`.
+    pub(super) fn delete_local_extent(&self, extent: ExtentId, batch: &mut Batch) {
+        self.segments.forget(extent, LOCAL_SLOT, batch);
+        batch.delete(Family::Extents, record_key(extent));
         self.clear_suspect(extent);
         self.stranded.remove(extent);
     }
@@ -242,12 +249,6 @@ fn stored_suspects(meta: &dyn MetaStore) -> Result<BTreeSet<ExtentId>, StoreErro
         drop(meta.write(&[repaired], Durability::Derived));
     }
     Ok(suspects)
-}
-
-/// Adds the local deletion of an extent's bytes and record to `batch`.
-pub(super) fn delete_local_extent(segments: &Disks, extent: ExtentId, batch: &mut Batch) {
-    segments.forget(extent, LOCAL_SLOT, batch);
-    batch.delete(Family::Extents, record_key(extent));
 }
 
 /// Returns the key of the record with which an extent was sealed.

@@ -109,7 +109,7 @@ impl<'a> ExtentHandoff<'a> {
         while number < chunks {
             let until = chunks.min(number.saturating_add(READ_BATCH_CHUNKS));
             let read = self.context.segments.read_many(extent, LOCAL_SLOT, number..until).await;
-            let read = read.map_err(|error| error.to_string())?;
+            let read = read.unwrap_or_else(|error| Some(vec![Err(error)]));
             let read = read
                 .filter(|read| !read.is_empty())
                 .ok_or("the extent was deleted during the transfer")?;

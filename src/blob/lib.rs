@@ -72,6 +72,7 @@ mod release;
 mod replica_stream;
 mod replicated_read;
 mod scrubber;
+mod segment_check;
 mod server;
 mod service;
 mod sink;

@@ -42,13 +42,19 @@ use quorate_store::{Batch, Family, StoreError, UnregisteredExtent};
 use super::context::BlobContext;
 use super::extent::{ExtentRecord, LOCAL_SLOT, extent_of, extent_row};
 use super::extent_row::{ExtentRow, ExtentState};
-use super::fetch_queue::delete_local_extent;
 use super::handoff::ExtentHandoff;
 
 static REGISTERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     metrics::counter(
         "quorate_extents_registered_total",
         "Number of sealed extents that were registered in the replicated extent table.",
+    )
+});
+
+static CORRUPT: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
+    metrics::counter(
+        "quorate_extents_damaged_total",
+        "Number of times that this node found a damaged extent and queued its repair.",
     )
 });
 
@@ -289,7 +295,7 @@ impl ExtentRegistrar {
         self.context.coordinator.replicate(replica, row, n, live).await?;
         let mut batch = Batch::new();
         if let Some(extent) = extent_of(row) {
-            delete_local_extent(&self.context.segments, extent, &mut batch);
+            self.context.hook.delete_local_extent(extent, &mut batch);
         }
         Ok(self.context.coordinator.replica().rows().commit(batch).await?)
     }
@@ -314,7 +320,7 @@ impl ExtentRegistrar {
     /// Returns an error if local storage fails.
     pub async fn delete_purged(&self, extent: ExtentId) -> Result<(), ReplicationError> {
         let mut batch = Batch::new();
-        delete_local_extent(&self.context.segments, extent, &mut batch);
+        self.context.hook.delete_local_extent(extent, &mut batch);
         self.context.coordinator.replica().rows().commit(batch).await?;
         self.state.purged.lock().remove(&extent);
         Ok(())
@@ -383,28 +389,35 @@ impl ExtentRegistrar {
     /// Marks an extent with a corrupt local chunk as suspect, and queues its repair in the
     /// background.
     pub(super) fn report_corrupt(&self, extent: ExtentId) {
-        if !self.context.hook.mark_suspect(extent) {
+        if self.context.hook.is_suspect(extent) {
             return;
         }
+        // Further reports of the extent must not start further tasks.
+        self.context.hook.mark_suspect(extent);
         let registrar = self.clone();
         let work = async move {
-            if let Err(error) = registrar.queue_suspect(extent).await {
-                // The next read or scrub detects the corruption again.
-                log::warn!(%extent, %error, "failed to queue a corrupt extent for repair");
-                registrar.context.hook.clear_suspect(extent);
+            let Err(error) = registrar.queue_corrupt(extent).await else { return };
+            log::warn!(%extent, %error, "failed to queue a corrupt extent for repair; will retry");
+            registrar.context.hook.clear_suspect(extent);
+            let segments = &registrar.context.segments;
+            if let Err(error) = segments.suspect_segments_of(extent, LOCAL_SLOT).await {
+                log::error!(%extent, %error, "failed to find the segments of a corrupt extent");
             }
         };
         self.context.coordinator.context().tasks.spawn("doubted extent", Box::pin(work)).detach();
     }
 
-    async fn queue_suspect(&self, extent: ExtentId) -> Result<(), ReplicationError> {
-        match self.context.sealed_record(extent)? {
-            Some(record) => self.recheck_row(extent, record.routing.into()).await,
-            None => {
-                self.context.hook.clear_suspect(extent);
-                Ok(())
-            }
+    /// Durably queues the repair of a damaged extent. Every detection of such damage ends here.
+    pub(super) async fn queue_corrupt(&self, extent: ExtentId) -> Result<(), ReplicationError> {
+        let hook = &self.context.hook;
+        if !hook.mark_suspect(extent) && !hook.is_suspect(extent) {
+            return Err(ReplicationError::Busy("too many extents await repair".to_owned()));
         }
+        let Some(record) = self.context.sealed_record(extent)? else {
+            hook.clear_suspect(extent);
+            return Ok(());
+        };
+        self.recheck_row(extent, record.routing.into()).await.inspect(|()| CORRUPT.inc())
     }
 
     /// Re-evaluates whether the bytes of a local extent row are present. Creates the row first if

@@ -29,6 +29,7 @@ use super::reader::BlobReader;
 use super::registrar::ExtentRegistrar;
 use super::release::{discard_extents, free_extent};
 use super::scrubber::Scrubber;
+use super::segment_check::SegmentCheck;
 use super::server::BlobServer;
 use super::small_body::{PlaceBy, put_small_body};
 use super::stranded::{BlockedOperation, Reference, StrandedExtent, StrandedSet};
@@ -164,6 +165,7 @@ impl Blobs {
             &*self.inner;
         let mut workers =
             vec![registrar.worker(), fetcher.worker(), Compactor::new(context, registrar).worker()];
+        workers.push(SegmentCheck::worker(context, registrar));
         if !scrub_interval.is_zero() {
             workers.push(Scrubber::new(context, registrar, rebuilder).worker(*scrub_interval));
         }
@@ -172,6 +174,13 @@ impl Blobs {
             workers.extend(MediaMover::worker(context, registrar, *scrub_interval));
         }
         workers
+    }
+
+    /// Returns the number of corrupt extents that await repair and that an object may refer to.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn corrupt_extents(&self) -> usize {
+        self.inner.context.hook.referenced_suspects()
     }
 
     /// Starts writing a body of unknown length.

@@ -17,6 +17,7 @@ mod audit;
 mod certificates;
 mod console;
 mod deliveries;
+mod directory_check;
 mod discovery;
 mod disk_probe;
 mod disk_watcher;

@@ -148,7 +148,7 @@ async fn read_identity(
 }
 
 /// Creates a transport with a throwaway node id on an ephemeral port.
-fn temporary_transport(
+pub(super) fn temporary_transport(
     config: &Config,
     secrets: &Secrets,
     environment: &ProcessEnvironment,

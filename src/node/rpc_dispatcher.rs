@@ -85,9 +85,9 @@ impl Handler for RpcDispatcher {
         // A future for all services is as large as that of the largest one, so the most frequent
         // service has its own.
         match service {
-            REPLICA_SERVICE => {
-                Box::pin(self.coordinator.serve_replica(request).map_ok(inline_response))
-            }
+            REPLICA_SERVICE => Box::pin(
+                self.coordinator.serve_replica_of(context.peer, request).map_ok(inline_response),
+            ),
             _ => Box::pin(self.call_other_service(context, service, request)),
         }
     }
@@ -116,7 +116,7 @@ impl Handler for RpcDispatcher {
                     REPAIR_SERVICE => self.repair.serve(context.peer, request).await?,
                     OBJECT_HEALTH_SERVICE => self.object_monitor.serve(request).await?,
                     QUERY_SERVICE => self.peer_queries.serve(request).await?,
-                    _ => self.coordinator.serve_replica(request).await?,
+                    _ => self.coordinator.serve_replica_of(context.peer, request).await?,
                 };
                 caller.answer(response).await
             }

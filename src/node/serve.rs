@@ -371,6 +371,10 @@ async fn join_gossip(
     stored_state: &StoredState,
 ) -> anyhow::Result<(Arc<QuicTransport>, Arc<ChitchatGossip>)> {
     let node_environment = &stored_state.seams;
+    let previous = previous_address(&*node_environment.meta);
+    if let Some(previous) = previous {
+        super::directory_check::reject_clone(config, secrets, stored_state, previous).await?;
+    }
     let identity = secrets.identity(stored_state.identity.node)?;
     let limits = QuicLimits { pipes: bulk_connection_limit(config), ..QuicLimits::default() };
     let transport = QuicTransport::bind(
@@ -380,8 +384,10 @@ async fn join_gossip(
         Arc::clone(&node_environment.tasks),
         Arc::clone(&stored_state.site) as Arc<dyn quorate_network::net::FrameMetadata>,
     )?;
-    let previous = previous_address(&*node_environment.meta);
     let (advertise, peer_addresses) = resolve_addresses(config, previous).await?;
+    if previous.is_some_and(|it| it != advertise) && !stored_state.memory.book.all().is_empty() {
+        stored_state.witness.suspect_clone();
+    }
     if previous != Some(advertise) {
         let (meta, mut batch) = (Arc::clone(&node_environment.meta), Batch::new());
         batch.put(Family::Local, ADVERTISED, advertise.to_string().into_bytes());

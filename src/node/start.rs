@@ -18,7 +18,7 @@ use quorate_catalog::{
 };
 use quorate_cluster::membership::{
     ClusterClock, Gossip, Identity, IdentityError, LayoutHolder, Membership, MembershipEnvironment,
-    MembershipState, initial_facts,
+    MembershipState, Witness, initial_facts,
 };
 use quorate_cluster::tables::{
     Coordinator, CoordinatorParts, Guard, HYBRID_TIME_KEY, HintLedger, HintLimits, Hints,
@@ -38,6 +38,7 @@ use quorate_sync::events::WatchHub;
 use quorate_topology::{LayoutRow, Topology};
 
 use super::admin::peer_queries::QueryServer;
+use super::directory_check::open_witness;
 use super::disk_probe::DiskProbes;
 use super::links::LinkMonitor;
 use super::media::MediaSettings;
@@ -171,6 +172,8 @@ pub struct StoredState {
     /// The settings for media, which the exported [`NodeSettings`] cannot hold.
     #[doc(hidden)]
     pub media: MediaSettings,
+    /// The commits of this node and of its peers.
+    pub(super) witness: Arc<Witness>,
     /// The request to hold an upgrade.
     pub(super) revision: LocalRevision,
 }
@@ -218,6 +221,7 @@ impl StoredState {
             Arc::clone(&context.clocks),
         )?;
         Ok(Self {
+            witness: open_witness(&environment, &identity, membership_state.awakening).await?,
             seams: environment,
             identity,
             site: context,
@@ -360,6 +364,7 @@ impl Node {
         let for_membership = environment.for_membership(Arc::clone(&transport), gossip);
         let membership = Membership::new(for_membership, identity, holder, membership_state);
         membership.keep_time(coordinator.context().time(), &environment.meta);
+        membership.rely_on(stored_state.witness);
         registry.rely_on(&repair);
         let topology = Topology::new(&registry, &blobs, &repair, &hints, &membership);
         topology.rely_on_reencoder(Arc::new(catalog.clone()));
@@ -461,21 +466,6 @@ impl Node {
         self.start_workers();
     }
 
-    /// Enables voting once the peers confirm that the data directory is current. Disables voting if
-    /// the directory turns out to have been rolled back to an older state.
-    async fn follow_directory_confirmation(self: Arc<Self>) {
-        let (mut confirmed, mut rollback_reason) =
-            (self.membership.confirmed(), self.membership.verdict());
-        let local_status = Arc::clone(self.coordinator.replica().standings());
-        drop(self);
-        if confirmed.wait_for(|confirmed| *confirmed).await.is_ok() {
-            local_status.electorates.trust();
-        }
-        if rollback_reason.wait_for(Option::is_some).await.is_ok() {
-            local_status.electorates.doubt();
-        }
-    }
-
     async fn follow_layout_version(self: Arc<Self>) {
         let mut versions = self.membership.holder().versions();
         loop {
@@ -494,6 +484,7 @@ impl Node {
         if let Err(error) = self.coordinator.replica().flush().await {
             log::error!(%error, "failed to flush pending commits during shutdown");
         }
+        self.membership.flush_witness().await;
         if let Err(error) = self.blobs.segments().checkpoint().await {
             log::error!(%error, "failed to checkpoint the segments during shutdown");
         }
@@ -516,9 +507,11 @@ impl LocalStorage {
         let StoredState { seams: environment, identity, site: context, holder, .. } = stored_state;
         let (meta, tasks) = (Arc::clone(&environment.meta), Arc::clone(&environment.tasks));
         let rows = Rows::start(meta, tasks, CommitLimits::default());
+        rows.number_commits(Arc::clone(stored_state.witness.history()));
         let segments = open_segments(settings, environment, identity).await?;
         segments.set_fast_directories(&stored_state.media.fast_disks, identity.boot.into());
         let local_status = LocalStatus::open(&rows, context, identity.folder(), holder).await?;
+        local_status.electorates.begin_inquiry(Arc::clone(&stored_state.witness));
         let mut secrets = SecretBox::new(&settings.secret).map_err(|_| StartError::Secrets)?;
         if let Some(previous) = &stored_state.previous_secret {
             secrets = secrets.with_previous(previous).map_err(|_| StartError::Secrets)?;

@@ -35,6 +35,8 @@ impl Node {
         self.workers.start([self.repair.split_worker()]);
         self.workers.start(self.topology.range_workers());
         self.workers.start(self.topology.workers());
+        self.workers.start(self.membership.witness_workers());
+        self.workers.start([self.damage_publisher()]);
         self.workers.start([self.topology.healing_worker()]);
         self.workers.start([self.membership.worker(), self.checkpointer()]);
         self.workers.start([self.quorum_watcher(), self.watch_hub.worker()]);

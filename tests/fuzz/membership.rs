@@ -31,7 +31,8 @@ fn requests_and_responses() {
             MembershipRequest::InstallDelta { delta: delta.clone() },
             MembershipRequest::FetchAfter { base: delta.base },
             MembershipRequest::Propose { expected: 3, partitions: 64, patience_millis: 1 },
-            MembershipRequest::Clock { about: NODE },
+            MembershipRequest::Clock { about: NODE, commits: None },
+            MembershipRequest::Locate { node: NODE },
             MembershipRequest::WhoWas { name: "n1".to_owned(), address },
             MembershipRequest::RebuildApproval { node: NodeId::from_bytes([1; 16]), boot: 3 },
         ],
@@ -52,6 +53,7 @@ fn requests_and_responses() {
             MembershipReply::Delta { delta },
             MembershipReply::Refused { reason: "why".to_owned() },
             MembershipReply::Clock {
+                commits: None,
                 wall: UnixMillis(7),
                 time: Some(UnixMillis(8)),
                 remembered: Some(IncarnationRecord::default()),

@@ -24,6 +24,7 @@ use quorate_network::net::{HandlerError, Message, ServiceId, Transport, call_lar
 use quorate_store::{Disk, StoreError};
 
 use super::bootstrap_error::{BootstrapError, MEMBERS_MAX, MEMBERS_MAX_IPV6};
+use super::confirmation::Confirmation;
 use super::conflicts::find_node_conflict;
 use super::facts;
 use super::gossip::{Gossip, Liveness, PeerState};
@@ -35,6 +36,7 @@ pub(super) use super::messages::{MembershipReply, MembershipRequest};
 use super::rebuild_approval::RebuildApprovals;
 use super::state::MembershipState;
 use super::timekeeping::Timekeeper;
+use super::witness::Witness;
 
 /// The RPC service ID for membership requests.
 pub const MEMBERSHIP_SERVICE: ServiceId = ServiceId(1);
@@ -73,9 +75,8 @@ pub struct Membership {
     pub(super) timekeeper: OnceLock<Timekeeper>,
     /// The reason why this node must stop, once one is found.
     pub(super) stop_reason: watch::Sender<Option<String>>,
-    /// The peers that have confirmed, since this node started, that this node's data directory was
-    /// not rolled back.
-    pub(super) confirmers: Mutex<BTreeSet<NodeId>>,
+    pub(super) witness: OnceLock<Arc<Witness>>,
+    pub(super) confirmation: Mutex<Confirmation>,
     pub(super) confirmed: watch::Sender<bool>,
     /// Nodes of other clusters that have already been logged.
     pub(super) foreign_nodes: Mutex<BTreeSet<NodeId>>,
@@ -111,7 +112,8 @@ impl Membership {
             state,
             timekeeper: OnceLock::new(),
             stop_reason: watch::channel(None).0,
-            confirmers: Mutex::default(),
+            witness: OnceLock::new(),
+            confirmation: Mutex::default(),
             confirmed: watch::channel(false).0,
             foreign_nodes: Mutex::default(),
             install_lock: tokio::sync::Mutex::new(()),
@@ -202,7 +204,7 @@ impl Membership {
     }
 
     /// Returns a node's configured name, or its short ID if the name is unknown.
-    fn name(&self, node: NodeId) -> String {
+    pub(super) fn name(&self, node: NodeId) -> String {
         let peers = self.env.gossip.peers();
         let published = peers.iter().find(|peer| peer.node == node).map(name_of);
         let record = || self.state.book.get(node).map(|record| record.name);
@@ -438,10 +440,14 @@ impl Membership {
                 let timeout = Duration::from_millis(patience_millis).min(PROPOSAL_TIMEOUT_MAX);
                 self.propose(expected, partitions, timeout).await
             }
-            MembershipRequest::Clock { about } => {
+            MembershipRequest::Locate { node } => {
+                MembershipReply::Located { address: Box::pin(self.locate(node)).await }
+            }
+            MembershipRequest::Clock { about, commits } => {
+                let commits = commits.and_then(|query| self.commit_report(about, query));
                 let (wall, time) = self.time_vote();
                 let remembered = self.state.book.get(about).map(|record| record.lives);
-                MembershipReply::Clock { wall, time, remembered }
+                MembershipReply::Clock { wall, time, remembered, commits }
             }
             MembershipRequest::WhoWas { name, address } => {
                 MembershipReply::Was { recollection: self.look_up_member(&name, address) }

@@ -9,9 +9,8 @@
 //!   ([`ChitchatGossip::ended`]), because it can no longer detect failures.
 //! - *Both sides of a long network partition forget each other.* A node remembers the peers that it
 //!   has seen, and periodically contacts those that gossip no longer lists.
-//! - *A machine was cloned after the node's first start.* Both machines have the same ID and count
-//!   as one node, which is logged as a warning. When the clone stops, the original is reported as
-//!   up again, even though the clone has a higher boot counter.
+//! - *A machine was cloned after the node's first start.* The clone sees its original as a duplicate
+//!   and stops. The original is then reported as up again, despite its lower boot counter.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -118,6 +117,7 @@ struct Shared {
     unpublished: Mutex<BTreeMap<String, String>>,
     published: Notify,
     peers: Mutex<Vec<PeerState>>,
+    duplicate: Mutex<Option<SocketAddr>>,
     changes: watch::Sender<u64>,
     /// The reason why gossip terminated, or `None` while it runs.
     ended: watch::Sender<Option<String>>,
@@ -158,6 +158,7 @@ impl ChitchatGossip {
             unpublished: Mutex::new(BTreeMap::new()),
             published: Notify::new(),
             peers: Mutex::new(vec![own]),
+            duplicate: Mutex::default(),
             changes: watch::channel(0).0,
             ended: watch::channel(None).0,
         });
@@ -198,6 +199,10 @@ impl Gossip for ChitchatGossip {
 
     fn peers(&self) -> Vec<PeerState> {
         self.shared.peers.lock().clone()
+    }
+
+    fn duplicate(&self) -> Option<SocketAddr> {
+        *self.shared.duplicate.lock()
     }
 
     fn changes(&self) -> watch::Receiver<u64> {
@@ -269,6 +274,7 @@ async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn 
                 drop(handle.gossip(address));
             }
         }
+        *shared.duplicate.lock() = duplicate_address;
         shared.replace(peers);
         let pause = clock.sleep(shared.config.interval / 2);
         let published = std::pin::pin!(shared.published.notified());

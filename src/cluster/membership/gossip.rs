@@ -43,6 +43,12 @@ pub trait Gossip: Send + Sync + 'static {
     /// Returns all known nodes, including this one, sorted by ID.
     fn peers(&self) -> Vec<PeerState>;
 
+    /// Returns the address of another live process that has this node's ID.
+    #[doc(hidden)]
+    fn duplicate(&self) -> Option<SocketAddr> {
+        None
+    }
+
     /// Returns a counter that increments whenever a node appears, disappears or changes a fact.
     fn changes(&self) -> watch::Receiver<u64>;
 }

@@ -6,10 +6,31 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
 use quorate_base::types::NodeId;
+use quorate_store::CommitId;
 
 use super::incarnations::IncarnationRecord;
 use super::layout_delta::{LayoutDelta, LayoutId};
 use super::rejoin::MemberLookup;
+use super::testimony::Testimony;
+
+/// The commit numbers in a request. Earlier releases ignore them.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct CommitQuery {
+    #[serde(rename = "t")]
+    pub(super) testimony: Testimony,
+    /// Whether the sender has just started, and needs the commits of the other nodes too.
+    #[serde(rename = "o")]
+    pub(super) wants_others: bool,
+}
+
+/// The response to a [`CommitQuery`].
+#[derive(Serialize, Deserialize)]
+pub(super) struct CommitReport {
+    #[serde(rename = "t")]
+    pub(super) testimony: Testimony,
+    #[serde(rename = "o")]
+    pub(super) others: Vec<(NodeId, CommitId)>,
+}
 
 #[derive(Serialize, Deserialize)]
 pub(super) enum MembershipRequest {
@@ -36,6 +57,12 @@ pub(super) enum MembershipRequest {
     /// Requests the peer's wall time and its record of the node `about`.
     Clock {
         about: NodeId,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        commits: Option<CommitQuery>,
+    },
+    /// Asks whether `node` responds to the peer. Earlier releases reject this request.
+    Locate {
+        node: NodeId,
     },
     /// Requests the member that has this name and address.
     WhoWas {
@@ -72,6 +99,11 @@ pub(super) enum MembershipReply {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         time: Option<UnixMillis>,
         remembered: Option<IncarnationRecord>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        commits: Option<Box<CommitReport>>,
+    },
+    Located {
+        address: Option<SocketAddr>,
     },
     Was {
         recollection: MemberLookup,

@@ -15,7 +15,9 @@ mod bootstrap;
 mod bootstrap_error;
 mod chitchat_gossip;
 mod clocks;
+mod clones;
 mod cluster_clock;
+mod confirmation;
 mod conflicts;
 pub mod facts;
 mod gossip;
@@ -29,8 +31,10 @@ mod peer_checks;
 mod rebuild_approval;
 mod rejoin;
 mod state;
+mod testimony;
 mod time_agreement;
 mod timekeeping;
+mod witness;
 
 pub use address_book::{AddressBook, LivenessMarkerStore, PeerRecord};
 pub use bootstrap::{
@@ -39,6 +43,7 @@ pub use bootstrap::{
 pub use bootstrap_error::{BootstrapError, MEMBERS_MAX};
 pub use chitchat_gossip::{ChitchatGossip, GossipConfig, GossipError};
 pub use clocks::{AgreedClock, CLOCK_OFFSET_MAX, ClockFault, PeerClocks};
+pub use clones::{clone_message, find_original};
 pub use cluster_clock::{ClusterClock, ConfirmedTime, TimeFault};
 pub use conflicts::{NodeConflict, find_node_conflict};
 pub use gossip::{Gossip, Liveness, PeerState};
@@ -52,6 +57,8 @@ pub use rejoin::{
     FormerMember, MemberLookup, PreviousIdentity, query_former_member, resolve_previous_identity,
 };
 pub use state::MembershipState;
+pub(crate) use testimony::Testimony;
+pub use witness::Witness;
 
 #[cfg(test)]
 #[path = "../../../tests/fuzz/membership.rs"]

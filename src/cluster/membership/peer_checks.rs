@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use quorate_base::consensus::majority;
 use quorate_base::env::{NextStep, Step, UnixMillis, Worker, blocking, deadline_in, log};
 use quorate_base::types::NodeId;
 use quorate_store::StoreError;
@@ -17,7 +16,7 @@ use super::bootstrap::{Membership, MembershipReply, MembershipRequest};
 use super::clocks::{CLOCK_OFFSET_MAX, clock_offset};
 use super::facts;
 use super::gossip::{Liveness, PeerState};
-use super::incarnations::{IncarnationRecord, LivenessMarker, StartupState, check_for_rollback};
+use super::incarnations::{LivenessMarker, StartupState};
 
 /// The interval between rounds once the peers have confirmed that the data directory was not rolled
 /// back.
@@ -57,17 +56,11 @@ impl Membership {
         self.log_foreign_nodes(&peers);
         let up = peers.iter().filter(|peer| peer.node != me && peer.liveness == Liveness::Up);
         let started = self.env.clock.monotonic();
-        let responses = join_all(up.map(|peer| self.read_clock(me, peer))).await;
-        self.agree_on_time(started).await;
         // Check the peers' records of this node first, because publishing a new marker would change
         // those records.
-        let mut responses = responses.into_iter().flatten();
-        if let Some(reason) =
-            responses.find_map(|(peer, record)| self.check_peer_record(&peer, record))
-        {
-            self.stop_for_rollback(reason).await;
-        }
-        let is_newly_confirmed = self.confirm_data_directory();
+        join_all(up.map(|peer| self.read_clock(me, peer))).await;
+        self.agree_on_time(started).await;
+        let is_newly_confirmed = self.confirm_data_directory().await;
         self.state.book.note(me, &peers);
         if (is_newly_confirmed || round.is_multiple_of(ROUNDS_PER_MARKER))
             && let Err(error) = self.save_and_publish_marker().await
@@ -76,17 +69,14 @@ impl Membership {
         }
     }
 
-    /// Reads one peer's clock and its record of this node.
-    async fn read_clock(
-        &self,
-        me: NodeId,
-        peer: &PeerState,
-    ) -> Option<(PeerState, Option<IncarnationRecord>)> {
+    /// Reads one peer's clock, and checks its records of this node.
+    async fn read_clock(&self, me: NodeId, peer: &PeerState) -> Option<()> {
         let clock = &self.env.clock;
         let sent = (self.time_vote().0, clock.monotonic());
         let deadline = deadline_in(&**clock, CLOCK_READ_TIMEOUT);
-        let request = MembershipRequest::Clock { about: me };
-        let MembershipReply::Clock { wall, time, remembered } =
+        let query = self.commit_query(peer.node);
+        let request = MembershipRequest::Clock { about: me, commits: query };
+        let MembershipReply::Clock { wall, time, remembered, commits } =
             self.call_with_deadline(peer.node, &request, deadline).await.ok()?
         else {
             return None;
@@ -104,65 +94,20 @@ impl Membership {
             let name = peer.facts.get(facts::NAME);
             log::warn!(peer = %peer.node, name, ahead_ms = ahead, "detected clock skew with a peer");
         }
-        Some((peer.clone(), remembered))
-    }
-
-    /// Returns the reason to stop this node if the peer's record shows a rollback. Otherwise,
-    /// counts the peer as a confirmation.
-    fn check_peer_record(
-        &self,
-        peer: &PeerState,
-        record: Option<IncarnationRecord>,
-    ) -> Option<String> {
-        let checked =
-            record.map_or(Ok(()), |record| check_for_rollback(self.state.awakening, record));
-        let Err(rollback) = checked else {
-            if !*self.confirmed.borrow() {
-                self.confirmers.lock().insert(peer.node);
-            }
-            return None;
-        };
-        let name = peer.facts.get(facts::NAME).map_or("a peer", String::as_str);
-        Some(format!(
-            "{rollback} (reported by {name}). The node may have lost acknowledged writes: stop \
-             it, wipe its data directory and start it once with --rebuild"
-        ))
-    }
-
-    /// Marks the data directory as rolled back and signals the node to stop. The mark is durable,
-    /// because a supervisor may restart the node.
-    async fn stop_for_rollback(&self, reason: String) {
-        if self.stop_reason.borrow().is_some() {
-            return;
-        }
-        log::error!(%reason, "detected a rolled-back data directory; stopping the node");
-        if let Err(error) = self.change_identity(|identity| identity.outdated = true).await {
-            log::error!(%error, "failed to mark the data directory as rolled back");
-        }
-        self.stop_reason.send_replace(Some(reason));
-    }
-
-    /// Marks the data directory as confirmed once a majority of members, counting this node, has
-    /// found no rollback. That majority intersects any majority with which this node acknowledged a
-    /// write. Returns true only in the round that confirms the directory.
-    fn confirm_data_directory(&self) -> bool {
-        let Some(layout) = self.holder().current() else { return false };
-        let confirmers = self.confirmers.lock();
-        let members = layout.members();
-        let agree = members.iter().filter(|member| confirmers.contains(&member.node)).count() + 1;
-        agree >= majority(members.len())
-            && self.stop_reason.borrow().is_none()
-            && self.confirmed.send_if_modified(|confirmed| !std::mem::replace(confirmed, true))
+        self.check_peer_records(peer.node, remembered, query.zip(commits)).await;
+        Some(())
     }
 
     /// Saves the address book, and publishes a new liveness marker once the data directory is
     /// confirmed. Until then, the stored marker must not change, because peers check it again at
     /// the next start. After the first peer's check, the old marker is republished so that peers
-    /// record this start.
+    /// record this start, unless it may be that of a clone.
     async fn save_and_publish_marker(&self) -> Result<(), StoreError> {
         let is_rolled_back = self.stop_reason.borrow().is_some();
         let is_confirmed = *self.confirmed.borrow() && !is_rolled_back;
-        let is_compared = !self.confirmers.lock().is_empty() && !is_rolled_back;
+        let is_compared = !self.confirmation.lock().confirmers.is_empty()
+            && !is_rolled_back
+            && !self.may_be_clone();
         let (markers, book) = (Arc::clone(&self.state.signs), Arc::clone(&self.state.book));
         let wall = self.env.clock.wall().0;
         let marker_time = blocking(&self.env.tasks, move || {

@@ -164,12 +164,13 @@ impl Membership {
                 lookup.others.push(record.address);
                 continue;
             }
+            let commits = self.witness().map(|it| it.testimony_for(record.node).witnessed);
+            let boots = commits.unwrap_or_default().iter().map(|commit| commit.boot);
             lookup.member = Some(FormerMember {
                 cluster: layout.cluster(),
                 node: record.node,
-                // Gossip may know the boot counter of a node that never published a liveness
-                // marker.
-                boot: record.lives.boot.max(peer.map_or(0, |peer| peer.boot)),
+                // A node may have committed or gossiped without publishing a liveness marker.
+                boot: boots.chain(peer.map(|peer| peer.boot)).fold(record.lives.boot, u32::max),
                 alive: record.lives.last(),
                 liveness: peer.map_or(Liveness::Down, |peer| peer.liveness),
             });

@@ -34,6 +34,7 @@ mod scan_query;
 mod search;
 mod serve;
 pub(super) mod tally;
+mod witnessing;
 mod write;
 
 use std::collections::BTreeMap;
@@ -47,7 +48,7 @@ use tokio::sync::Semaphore;
 
 use crate::membership::facts::SCALING_REVISION;
 use crate::membership::{LayoutHolder, Liveness};
-use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::codec::encode_message;
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
 use quorate_base::ring::{Epoch, Layout, Partition};
 use quorate_base::types::NodeId;
@@ -375,8 +376,9 @@ impl QuorumCoordinator {
         if peer == self.context.node {
             return self.call_local_replica(request.clone(), attachment).await;
         }
-        let body = encode_message(request)
+        let mut body = encode_message(request)
             .map_err(|error| PeerError::Refused { peer, reason: error.to_string() })?;
+        let testimony = self.testify(peer, &mut body);
         let message = Message { body: body.into(), attachment };
         let (transport, clock) = (&*self.transport, &*self.context.clock);
         let (service, deadline) = ((peer, REPLICA_SERVICE), self.deadline());
@@ -387,8 +389,7 @@ impl QuorumCoordinator {
             }
         }?;
         self.last_responses.record(peer, self.context.clock.monotonic());
-        let reply = decode_message::<ReplicaReply>(&response.body)
-            .map_err(|error| PeerError::Failed { peer, reason: error.to_string() })?;
+        let reply = self.decode_response(peer, testimony, &response.body)?;
         self.observe_reply(&reply);
         Ok((reply, response.attachment))
     }
@@ -406,6 +407,7 @@ impl QuorumCoordinator {
             None => timeout_at(&*self.context.clock, self.deadline(), response).await,
         };
         let result = result.ok_or(PeerError::TimedOut { peer })?;
+        let result = result.inspect(|(reply, _)| self.witness_own_reply(reply));
         result.inspect(|(reply, _)| self.observe_reply(reply)).map_err(|error| match error {
             HandlerError::Refused(reason) => PeerError::Refused { peer, reason },
             HandlerError::Failed(reason) => PeerError::Failed { peer, reason },

@@ -239,7 +239,7 @@ impl QuorumCoordinator {
 
     /// Waits until this node may serve rows that Paxos decides. Its data directory must first be
     /// confirmed as current, because it may have been rolled back to a state before its last
-    /// acknowledgement.
+    /// acknowledgement. Other rows wait only until the reachable members have been asked.
     ///
     /// # Errors
     /// Returns [`ReplicationError::Busy`] if the confirmation does not arrive in time.
@@ -250,11 +250,11 @@ impl QuorumCoordinator {
     ) -> Result<(), ReplicationError> {
         let voter_state = self.replica.electorates();
         let mode = || self.replica.replication_mode(table, routing);
-        if voter_state.is_trusted()
-            || table.is_full_copy()
-            || !matches!(mode(), ReplicationMode::Unknown | ReplicationMode::Rounds(_))
-        {
+        if voter_state.is_trusted() || table.is_full_copy() {
             return Ok(());
+        }
+        if !matches!(mode(), ReplicationMode::Unknown | ReplicationMode::Rounds(_)) {
+            return voter_state.undisputed().await;
         }
         probe::sometimes("a read waits for the data directory to be confirmed as current");
         voter_state.trusted(&*self.context.clock).await

@@ -16,6 +16,7 @@
 //!   replicas, so it is not erased until the maximum time in flight has passed.
 //! - *There is no other replica (replication factor 1).* The row remains, and reads report the
 //!   corruption.
+//! - *More rows are corrupt than the queue holds.* Once it has drained, an extra scrub finds the rest.
 //! - *The record itself cannot be decoded.* Another replica's record replaces it if the replacement
 //!   covers all writes in the corrupt record, or has the same or a higher ballot. Otherwise the
 //!   corrupt record remains, because erasing it could lose unknown data.
@@ -35,7 +36,7 @@ use crate::tables::replica::read::RowContents;
 use crate::tables::replica::row_format::{RowFlags, record_of};
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
-use quorate_base::env::{NextStep, Step, Worker, log, metrics};
+use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics};
 use quorate_base::ring::Partition;
 use quorate_base::types::NodeId;
 use quorate_store::{Family, KeyRange, MetaStore, Visit, next_prefix};
@@ -64,6 +65,9 @@ static CORRUPT_ROWS: std::sync::LazyLock<prometheus::IntGauge> = std::sync::Lazy
 /// The delay before a failed repair is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
+/// The pause before the reads of corrupt blocks are repeated.
+const BLOCK_RETRY_DELAY: Duration = Duration::from_secs(60);
+
 /// An upper bound on the time for which an `Accept` can be in flight.
 const ACCEPT_FLIGHT_TIME_MAX: Duration = Duration::from_secs(60);
 
@@ -89,7 +93,9 @@ const CHECKPOINT_PAGES: u64 = 64;
 
 /// The outcome of an attempt to repair a row.
 enum RepairOutcome {
-    /// The row is intact.
+    /// The row needed no repair, for example because it was overwritten.
+    Intact,
+    /// The row was restored from another replica.
     Repaired,
     /// The write was lost, and the row was erased.
     Lost,
@@ -111,22 +117,54 @@ impl Coordinator {
 
     /// Returns the worker that repairs corrupt local rows.
     fn row_repair_worker(&self) -> Worker {
-        let step: Step<Self> = |coordinator| coordinator.repair_corrupt_rows().map(Some).boxed();
-        Worker::new("mending", self.replica.corrupt_rows().when_enqueued(), self.clone(), step)
+        let step: Step<(Self, Monotonic)> =
+            |(coordinator, blocks_due)| coordinator.repair_step(blocks_due).map(Some).boxed();
+        let state = (self.clone(), self.context.clock.monotonic());
+        Worker::new("mending", NextStep::now(), state, step)
             .counting("rows", || REPAIRED_ROWS.with_label_values(&["mended"]).get())
     }
 
-    async fn repair_corrupt_rows(&self) -> NextStep {
-        let queue = self.replica.corrupt_rows();
+    async fn repair_step(&self, blocks_due: &mut Monotonic) -> NextStep {
+        let (queue, now) = (self.replica.corrupt_rows(), self.context.clock.monotonic());
+        let mut result = self.repair_queued_rows().await;
+        if queue.dropped() > 0 && !queue.is_half_full() {
+            result = result.and(self.find_dropped_rows().await);
+        }
+        if now >= *blocks_due && !self.replica.corrupt_reads().is_empty() {
+            *blocks_due = now + BLOCK_RETRY_DELAY;
+            self.replica.repeat_corrupt_reads().await;
+        }
+        queue.next(RETRY_DELAY).within(RETRY_DELAY).with_error_of(&result)
+    }
+
+    async fn repair_queued_rows(&self) -> Result<(), ReplicationError> {
+        let (queue, stored) = (self.replica.corrupt_rows(), self.replica.store_damage().await);
         for (row, partition) in queue.all() {
             self.repair_and_record(&row, partition).await;
         }
         CORRUPT_ROWS.set(i64::try_from(queue.count()).unwrap_or(i64::MAX));
-        queue.next(RETRY_DELAY)
+        stored.and(self.replica.store_damage().await)
+    }
+
+    /// Scrubs all rows, and repairs them before the queue overflows again.
+    async fn find_dropped_rows(&self) -> Result<(), ReplicationError> {
+        let (queue, mut at) = (self.replica.corrupt_rows(), ScrubProgress::default());
+        let dropped = queue.dropped();
+        while self.scrub_next_page(&mut at).await? {
+            if queue.is_half_full() {
+                self.repair_queued_rows().await?;
+            }
+            if queue.is_half_full() {
+                return Ok(());
+            }
+        }
+        queue.subtract_dropped(dropped);
+        Ok(())
     }
 
     async fn repair_and_record(&self, row: &RowKey, partition: Partition) {
         let outcome = match self.repair_row(row, partition).await {
+            Ok(RepairOutcome::Intact) => return self.replica.corrupt_rows().remove(row),
             Ok(RepairOutcome::Repaired) => "mended",
             Ok(RepairOutcome::Lost) => "lost",
             Ok(RepairOutcome::Deferred) => return,
@@ -146,10 +184,10 @@ impl Coordinator {
     ) -> Result<RepairOutcome, ReplicationError> {
         let key = row.stored(partition);
         let Some(value) = self.replica.rows().get(row.table.family(), &key)? else {
-            return Ok(RepairOutcome::Repaired);
+            return Ok(RepairOutcome::Intact);
         };
         if self.replica.fetch(row, partition, ReadDetail::RecordAndBytes).await.is_ok() {
-            return Ok(RepairOutcome::Repaired);
+            return Ok(RepairOutcome::Intact);
         }
         let (record, flags) = (record_of(&value), RowFlags::of(&value));
         let plan = ReplicaPlan::for_row(&self.layout, row, usize::from(flags.n), Level::All)?;
@@ -273,24 +311,31 @@ impl Coordinator {
     }
 
     async fn scrub_rows(&self, from: ScrubProgress) -> Result<(), ReplicationError> {
-        // A node without a layout has no rows.
-        let Ok(layout) = self.layout() else { return Ok(()) };
         let (mut at, mut pages) = (ScrubProgress { due: 0, ..from }, 0_u64);
-        // The scrub visits stored keys, so it goes by home and ignores splits.
-        while at.home < layout.partitions().get() {
-            let Some(&table) = SCRUBBED_TABLES.get(usize::from(at.table)) else {
-                (at.home, at.table) = (at.home + 1, 0);
-                continue;
-            };
-            let next = self.scrub_page(Partition(at.home), table, &at.key).await?;
-            at.table += u8::from(next.is_none());
-            at.key = Bytes::from(next.unwrap_or_default());
+        while self.scrub_next_page(&mut at).await? {
             pages += 1;
             if pages.is_multiple_of(CHECKPOINT_PAGES) {
                 at.store(self.replica.rows()).await;
             }
         }
         Ok(())
+    }
+
+    /// Verifies the page at `at` and advances it. Returns false if no page is left.
+    async fn scrub_next_page(&self, at: &mut ScrubProgress) -> Result<bool, ReplicationError> {
+        // The scrub visits stored keys, so it goes by home and ignores splits.
+        if usize::from(at.table) >= SCRUBBED_TABLES.len() {
+            (at.home, at.table) = (at.home + 1, 0);
+        }
+        // A node without a layout has no rows.
+        if !self.layout().is_ok_and(|layout| at.home < layout.partitions().get()) {
+            return Ok(false);
+        }
+        let table = SCRUBBED_TABLES[usize::from(at.table)];
+        let next = self.scrub_page(Partition(at.home), table, &at.key).await?;
+        at.table += u8::from(next.is_none());
+        at.key = Bytes::from(next.unwrap_or_default());
+        Ok(true)
     }
 
     /// Verifies the page that starts at the stored key `from`, and returns the start of the next one.

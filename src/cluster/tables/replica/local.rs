@@ -21,6 +21,7 @@ use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family, RowUpdate, Rows, StoreError};
 
 use super::activity::Activity;
+use super::damage::RowDamage;
 use super::digest::digest_of;
 use super::error::ReplicationError;
 use super::hint::HintRow;
@@ -81,7 +82,7 @@ pub struct Replica {
     pub(super) write_hooks: BTreeMap<TableId, Arc<dyn WriteHook>>,
     watchers: BTreeMap<TableId, Watcher>,
     local_status: Arc<LocalStatus>,
-    pub(in crate::tables) corrupt_rows: RepairQueue<Partition>,
+    pub(in crate::tables) damage: RowDamage,
     /// Rows for which a promise or a fence blocks the value that other replicas hold.
     pub(in crate::tables) contested_rows: RepairQueue<ContestedRow>,
     /// The partitions that have changed since this node started.
@@ -149,7 +150,7 @@ impl Replica {
             watchers,
             standings: local_status,
         } = parts;
-        let (corrupt_rows, contested_rows) = (RepairQueue::default(), RepairQueue::default());
+        let (damage, contested_rows) = (RowDamage::load(&rows), RepairQueue::default());
         Arc::new(Self {
             rows,
             tables,
@@ -158,7 +159,7 @@ impl Replica {
             write_hooks,
             watchers,
             local_status,
-            corrupt_rows,
+            damage,
             contested_rows,
             activity: Activity::default(),
         })
@@ -179,7 +180,7 @@ impl Replica {
     /// Returns the queue of local rows that failed their checksum.
     #[doc(hidden)]
     pub fn corrupt_rows(&self) -> &RepairQueue<Partition> {
-        &self.corrupt_rows
+        &self.damage.rows
     }
 
     /// Returns the underlying row store.
@@ -308,7 +309,8 @@ impl Replica {
                 let outcome = (prepared.changed, written);
                 Ok::<_, ReplicationError>(RowUpdate { batch: prepared.batch, outcome })
             })
-            .await??;
+            .await?
+            .inspect_err(|error| self.report_if_corrupt(write.row, write.partition, error))?;
         probe::crash_point("row durable");
         // Only an exchange can still store rows of a deleted bucket.
         if matches!(write.purpose, WritePurpose::Exchange { .. })
@@ -374,7 +376,12 @@ impl Replica {
         if updated.is_ok() {
             std::mem::forget(dot_guard);
         }
-        self.notify(write.row, updated??).await
+        let changed = updated?
+            .inspect_err(|error| self.report_if_corrupt(write.row, write.partition, error))?;
+        if let Some(witness) = self.electorates().witness() {
+            witness.note_own_vote();
+        }
+        self.notify(write.row, changed).await
     }
 
     /// Builds the batch for a merge result. The batch covers the row, its inline bytes, its Merkle

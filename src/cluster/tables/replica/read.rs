@@ -44,7 +44,10 @@ impl Replica {
                 return Ok(RowContents::default());
             };
             let info = match want {
-                ReadDetail::RecordAndBytes => self.schema(row.table)?.record_info(&record)?.inline,
+                ReadDetail::RecordAndBytes => {
+                    let info = self.schema(row.table)?.record_info(&record);
+                    info.inspect_err(|_| self.damage.rows.enqueue(row, partition))?.inline
+                }
                 ReadDetail::Record | ReadDetail::Digest => None,
             };
             if info.is_none() {
@@ -80,7 +83,7 @@ impl Replica {
             && let Some(record) = &contents.record
             && let Err(error) = self.schema(row.table)?.record_info(record)
         {
-            self.corrupt_rows.enqueue(row, partition);
+            self.damage.rows.enqueue(row, partition);
             return Err(error.into());
         }
         Ok(contents)
@@ -92,6 +95,16 @@ impl Replica {
     /// # Errors
     /// Returns [`ReplicationError::Damaged`] if the row or its inline bytes fail their checksum.
     pub fn read(
+        &self,
+        row: &RowKey,
+        partition: Partition,
+        want: ReadDetail,
+    ) -> Result<RowContents, ReplicationError> {
+        let read = self.read_checked(row, partition, want);
+        read.inspect_err(|error| self.report_if_corrupt(row, partition, error))
+    }
+
+    fn read_checked(
         &self,
         row: &RowKey,
         partition: Partition,
@@ -120,7 +133,6 @@ impl Replica {
         if is_planted(Mutation::DamageIsAbsence) {
             return Ok(RowContents::default());
         }
-        self.corrupt_rows.enqueue(row, partition);
         Err(ReplicationError::Damaged(format!(
             "the inline bytes of a row in {} do not match their checksum",
             family.name()

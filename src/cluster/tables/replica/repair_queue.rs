@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,8 +15,7 @@ use quorate_base::ring::Partition;
 
 use super::row_key::RowKey;
 
-/// The maximum number of queued rows. Rows beyond it are found again by later reads or by
-/// anti-entropy.
+/// The maximum number of queued rows. Rows beyond it are only counted.
 const QUEUE_LENGTH_MAX: usize = 4096;
 
 /// A row that a Paxos round must resolve.
@@ -34,11 +34,12 @@ pub(crate) struct ContestedRow {
 pub struct RepairQueue<T> {
     rows: Mutex<BTreeMap<RowKey, T>>,
     wakeup: Arc<Notify>,
+    dropped: AtomicU64,
 }
 
 impl<T> Default for RepairQueue<T> {
     fn default() -> Self {
-        Self { rows: Mutex::default(), wakeup: Arc::default() }
+        Self { rows: Mutex::default(), wakeup: Arc::default(), dropped: AtomicU64::new(0) }
     }
 }
 
@@ -46,9 +47,29 @@ impl<T: Clone> RepairQueue<T> {
     /// Queues a row and wakes the worker.
     pub fn enqueue(&self, row: &RowKey, details: T) {
         let mut rows = self.rows.lock();
-        if rows.len() < QUEUE_LENGTH_MAX && rows.insert(row.clone(), details).is_none() {
+        if rows.len() >= QUEUE_LENGTH_MAX {
+            self.add_dropped(u64::from(!rows.contains_key(row)));
+        } else if rows.insert(row.clone(), details).is_none() {
             self.wakeup.notify_one();
         }
+    }
+
+    /// Returns the number of rows that did not fit into the queue and must be found again.
+    pub(crate) fn dropped(&self) -> u64 {
+        self.dropped.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn add_dropped(&self, rows: u64) {
+        self.dropped.fetch_add(rows, Ordering::Relaxed);
+    }
+
+    /// Records that a search has covered this many dropped rows.
+    pub(crate) fn subtract_dropped(&self, rows: u64) {
+        self.dropped.fetch_sub(rows, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_half_full(&self) -> bool {
+        self.count() >= QUEUE_LENGTH_MAX / 2
     }
 
     /// Returns all queued rows.

@@ -73,7 +73,7 @@ health_codes! {
         action: "Restore the site or the network. If the site is lost, run \
             `quorate site failover SITE`.";
     BytesMissing = "BYTES_MISSING", Warning,
-        meaning: "Some rows refer to object data that is not yet stored on all of their replicas.",
+        meaning: "Some rows refer to object data that is missing or corrupt on a replica.",
         action: "Start any node that is down. Repair then fetches the data; `quorate repair status` \
             shows the progress.";
     CapacityExceedsDisks = "CAPACITY_EXCEEDS_DISKS", Warning,
@@ -119,6 +119,11 @@ health_codes! {
         action: "Restart the nodes with their original `cluster.secret`, or set the original as \
             `cluster.previous_secret`. If that secret is lost, create new credentials and delete the \
             ones that `quorate secret status` lists.";
+    DataDamaged = "DATA_DAMAGED", Warning,
+        meaning: "A node has found corrupt, truncated or missing data on its disks, and has not \
+            repaired it yet.",
+        action: "Keep all nodes running, and check the disks of that node. Rebuild the node if a \
+            corrupt metadata block or hint remains.";
     DataLost = "DATA_LOST", Critical,
         meaning: "A partition lost all of its replicas, or the data of some objects is lost. Keys in \
             a lost partition return 404. The finding survives restarts until you acknowledge it.",

@@ -50,6 +50,7 @@ impl Node {
         findings.extend(vault::findings(peers));
         findings.extend(crate::audit::findings(peers));
         findings.extend(federation::findings(peers));
+        findings.extend(peers.iter().filter_map(super::damage::finding));
         findings.extend(self.target_findings());
         findings.extend(self.catalog.class_faults().iter().map(class_finding));
         findings.extend(self.zone_unsafe_finding(peers));

@@ -88,13 +88,14 @@ impl Repair {
         while let Some(start) = from {
             let page = self.select((partition, table), selection, start).await?;
             let is_idle = page.rows.is_empty() && page.next.is_none();
-            let calls: Vec<F> = page.rows.into_iter().map(&apply).collect();
-            for outcome in join_all(calls).await {
+            let calls: Vec<F> = page.rows.iter().cloned().map(&apply).collect();
+            for (outcome, row) in join_all(calls).await.into_iter().zip(&page.rows) {
                 match outcome {
                     Ok(is_counted) => count += u64::from(is_counted),
                     // One corrupt row must not block the others.
                     Err(ReplicationError::Damaged(reason)) => {
                         log::warn!(%partition, ?table, reason, "skipped a corrupt row during a purge");
+                        self.coordinator.replica().corrupt_rows().enqueue(row, partition);
                     }
                     Err(error) => return Err(error),
                 }

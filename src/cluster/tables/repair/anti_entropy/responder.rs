@@ -451,7 +451,8 @@ impl Repair {
         let replication_factor = self.max_replication_factor();
         let owned: Vec<Partition> =
             ReplicaSet::partitions_of(&layout, self.me(), replication_factor).collect();
-        let lacking = self.missing_rows_of(owned).await?;
+        let mut lacking = self.missing_rows_of(owned).await?;
+        self.coordinator.replica().count_damage(&layout, &mut lacking);
         let verifications = self.verifications.all();
         let to_u8 = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
         let partitions = layout.all_partitions().filter_map(|partition| {

@@ -395,7 +395,7 @@ impl Replica {
             inline = self.rows.newest(Family::Inline, locked.key)?.unwrap_or_default();
             if let Err(error) = check_inline(info.inline, &inline) {
                 // A replica cannot vote on a corrupt record until the record is repaired (rule 9).
-                self.corrupt_rows.enqueue(vote_request.row, vote_request.partition);
+                self.damage.rows.enqueue(vote_request.row, vote_request.partition);
                 return Err(error);
             }
         }
@@ -414,7 +414,7 @@ impl Replica {
         if !matches!(error, FormatError::Damaged { .. } | FormatError::Rotten { .. }) {
             return Err(error.into());
         }
-        self.corrupt_rows.enqueue(locked.vote_request.row, locked.vote_request.partition);
+        self.damage.rows.enqueue(locked.vote_request.row, locked.vote_request.partition);
         let version = locked.schema.version_of(record);
         let (PaxosRequest::Accept { record: proposed_record, .. }, Some(version)) =
             (locked.vote_request.ask, version)

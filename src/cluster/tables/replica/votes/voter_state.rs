@@ -11,23 +11,25 @@
 //!    that is wiped later therefore rediscovers the number and never votes in it a second time.
 //! 2. A node never returns to an earlier configuration, and it stores a configuration number before
 //!    it votes in that configuration.
-//! 3. A restarted node votes only after most members have confirmed that its data directory was not
-//!    rolled back. It stops voting as soon as one member detects a rollback.
+//! 3. A restarted node votes only after a majority and all reachable members have found no rollback
+//!    of its data directory. It stops voting as soon as one member detects a rollback.
 //! 4. A node that lost its data directory cannot vote until two steps are complete. First, all
 //!    members switch to a configuration that was started for this node. Then the node merges their
 //!    data.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
+use crate::membership::Witness;
 use crate::tables::replica::error::ReplicationError;
 use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::consensus::{VoteMemory, VoterConfigNumber};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
 use quorate_base::env::{Clock, deadline_in, probe, timeout_at};
 use quorate_store::{Batch, Family, Rows};
 
@@ -69,6 +71,10 @@ pub struct VoterState {
     trusted: AtomicBool,
     /// Wakes waiting votes in arrival order. A `watch` channel would wake them in random order.
     trust_signal: Notify,
+    witness: OnceLock<Arc<Witness>>,
+    /// Whether the node is asking the members about a rollback for the first time since its start.
+    is_inquiring: AtomicBool,
+    inquiry_signal: Notify,
 }
 
 impl VoterState {
@@ -93,6 +99,9 @@ impl VoterState {
             update_lock: tokio::sync::Mutex::default(),
             trusted: AtomicBool::new(true),
             trust_signal: Notify::new(),
+            witness: OnceLock::new(),
+            is_inquiring: AtomicBool::new(false),
+            inquiry_signal: Notify::new(),
         };
         if stored != Some(voter) {
             state.store(voter).await?;
@@ -117,7 +126,39 @@ impl VoterState {
     /// promised and accepted.
     #[must_use]
     pub fn is_trusted(&self) -> bool {
-        self.trusted.load(Ordering::SeqCst)
+        self.trusted.load(Ordering::SeqCst) && self.check_not_rolled_back().is_ok()
+    }
+
+    /// Makes votes and reads depend on `witness`. Reads wait until [`VoterState::end_inquiry`].
+    #[doc(hidden)]
+    pub fn begin_inquiry(&self, witness: Arc<Witness>) {
+        self.witness.get_or_init(|| witness);
+        self.is_inquiring.store(!has_bug("read-precedes-rollback-check"), Ordering::SeqCst);
+    }
+
+    /// Records that every member has responded to the question about a rollback, or has timed out.
+    #[doc(hidden)]
+    pub fn end_inquiry(&self) {
+        self.is_inquiring.store(false, Ordering::SeqCst);
+        self.inquiry_signal.notify_waiters();
+    }
+
+    pub(in crate::tables) fn witness(&self) -> Option<&Witness> {
+        self.witness.get().map(|witness| &**witness)
+    }
+
+    fn check_not_rolled_back(&self) -> Result<(), ReplicationError> {
+        let error = || ReplicationError::Busy("the data directory was rolled back".to_owned());
+        self.witness().and_then(Witness::reporter).map_or(Ok(()), |_| Err(error()))
+    }
+
+    /// Waits for the end of the inquiry, and fails if a member has reported a rollback.
+    pub(in crate::tables) async fn undisputed(&self) -> Result<(), ReplicationError> {
+        let ended = self.inquiry_signal.notified();
+        if self.is_inquiring.load(Ordering::SeqCst) {
+            ended.await;
+        }
+        self.check_not_rolled_back()
     }
 
     /// Waits briefly for the data directory to be confirmed as current.
@@ -128,13 +169,14 @@ impl VoterState {
         &self,
         clock: &dyn Clock,
     ) -> Result<(), ReplicationError> {
+        self.check_not_rolled_back()?;
         // Register before checking the flag, so that a notification in between is not lost.
         let notified = self.trust_signal.notified();
         if self.trusted.load(Ordering::SeqCst) {
             return Ok(());
         }
         match timeout_at(clock, deadline_in(clock, TRUST_TIMEOUT), notified).await {
-            Some(()) => Ok(()),
+            Some(()) => self.check_not_rolled_back(),
             None => {
                 let reason = "this node is waiting for most members to confirm that its data \
                               directory was not rolled back";

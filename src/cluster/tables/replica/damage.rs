@@ -1,0 +1,143 @@
+//! The known damage of the metadata store. It survives restarts, and counts as missing data in the
+//! repair inventory, on which health and `ok-to-stop` rely.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use quorate_base::codec::{Format, decode_format, encode_format};
+use quorate_base::env::log;
+use quorate_base::env::mutation::has_bug;
+use quorate_base::ring::{Layout, Partition};
+use quorate_store::{Batch, CorruptRead, Family, Rows};
+
+use super::error::ReplicationError;
+use super::local::Replica;
+use super::message::WireRowKey;
+use super::repair_queue::RepairQueue;
+use super::row_key::RowKey;
+
+/// The key of the [`StoredDamage`] in [`Family::Local`]. It exists only while there is damage.
+const KEY: &[u8] = b"row-damage";
+
+#[derive(Serialize, Deserialize)]
+struct StoredDamage {
+    rows: Vec<(WireRowKey, Partition)>,
+    /// The number of corrupt rows that did not fit into `rows`.
+    dropped: u64,
+    reads: BTreeSet<CorruptRead>,
+}
+
+impl Format for StoredDamage {
+    const NAME: &'static str = "row damage";
+    const NUMBER: u16 = 1;
+}
+
+/// The corrupt rows and blocks that await repair.
+#[derive(Default)]
+pub(in crate::tables) struct RowDamage {
+    pub(in crate::tables) rows: RepairQueue<Partition>,
+    /// The failed reads of corrupt blocks, whose rows may belong to any partition.
+    reads: Mutex<BTreeSet<CorruptRead>>,
+    /// The value under [`KEY`].
+    stored: Mutex<Option<Bytes>>,
+}
+
+impl RowDamage {
+    /// Loads the damage that was known before the restart. If the record is itself unreadable, reads
+    /// and the scrubber find the rows again.
+    pub(super) fn load(rows: &Rows) -> Self {
+        let (damage, value) = (Self::default(), rows.get(Family::Local, KEY).ok().flatten());
+        match value.as_deref().map(decode_format::<StoredDamage>) {
+            Some(Ok(stored)) if !has_bug("restart-forgets-corrupt-rows") => {
+                for (row, partition) in stored.rows {
+                    damage.rows.enqueue(&row.key(), partition);
+                }
+                damage.rows.add_dropped(stored.dropped);
+                *damage.reads.lock() = stored.reads;
+            }
+            Some(Err(error)) => log::warn!(%error, "ignored an unreadable list of corrupt rows"),
+            _ => {}
+        }
+        *damage.stored.lock() = value;
+        damage
+    }
+}
+
+impl Replica {
+    /// Queues `row` for repair if `error` indicates corruption. The repair first verifies the row.
+    pub(in crate::tables) fn report_if_corrupt(
+        &self,
+        row: &RowKey,
+        partition: Partition,
+        error: &ReplicationError,
+    ) {
+        if error.is_corruption() {
+            self.damage.rows.enqueue(row, partition);
+        }
+    }
+
+    /// Returns the reads that are known to hit a corrupt block of the metadata store.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn corrupt_reads(&self) -> BTreeSet<CorruptRead> {
+        let mut reads = self.damage.reads.lock();
+        let capacity = CorruptRead::COUNT_MAX.saturating_sub(reads.len());
+        reads.extend(self.rows.meta().take_corrupt_reads().into_iter().take(capacity));
+        reads.clone()
+    }
+
+    /// Forgets the corrupt reads that succeed now, for example because their row was rewritten.
+    pub(in crate::tables) async fn repeat_corrupt_reads(&self) {
+        for read in self.corrupt_reads() {
+            let repeated = read.clone();
+            if self.rows.scan_with(move |meta| repeated.repeat(meta)).await.is_ok() {
+                self.damage.reads.lock().remove(&read);
+            }
+        }
+    }
+
+    /// Adds the corrupt rows to the number of `missing` rows in each partition. Damage whose rows
+    /// are unknown counts once in every partition.
+    pub(in crate::tables) fn count_damage(
+        &self,
+        layout: &Layout,
+        missing: &mut BTreeMap<Partition, u64>,
+    ) {
+        if has_bug("corrupt-rows-unreported") {
+            return;
+        }
+        for (row, near) in self.damage.rows.all() {
+            missing.entry(row.partition_near(layout, near)).and_modify(|rows| *rows += 1);
+        }
+        if self.damage.rows.dropped() > 0 || !self.corrupt_reads().is_empty() {
+            missing.values_mut().for_each(|rows| *rows = (*rows).max(1));
+        }
+    }
+
+    /// Stores the known damage if it has changed. Only the repair worker calls this.
+    pub(in crate::tables) async fn store_damage(&self) -> Result<(), ReplicationError> {
+        let rows = self.damage.rows.all();
+        let damage = StoredDamage {
+            rows: rows.iter().map(|(row, partition)| (WireRowKey::of(row), *partition)).collect(),
+            dropped: self.damage.rows.dropped(),
+            reads: self.corrupt_reads(),
+        };
+        let exists = !rows.is_empty() || damage.dropped > 0 || !damage.reads.is_empty();
+        let value = exists.then(|| encode_format(&damage).map(Bytes::from)).transpose();
+        let value = value.map_err(|error| ReplicationError::Damaged(error.to_string()))?;
+        if *self.damage.stored.lock() == value {
+            return Ok(());
+        }
+        let mut batch = Batch::new();
+        match value.clone() {
+            Some(value) => batch.put(Family::Local, KEY, value),
+            None => batch.delete(Family::Local, KEY),
+        }
+        self.rows.commit(batch).await?;
+        *self.damage.stored.lock() = value;
+        Ok(())
+    }
+}
