@@ -136,6 +136,51 @@ pub const NAMED: &[Bug] = &[
         "all writes are rejected",
     ),
     test(
+        ("damaged-segment-only-logged", "A missing or truncated segment is only logged."),
+        ("strong", "damage::stale_copy_of_each_data_disk_in_turn_loses_nothing"),
+        "I18: a stop was approved despite known damage",
+    ),
+    test(
+        ("corrupt-rows-unreported", "Corrupt rows do not count as missing data."),
+        ("strong", "damage::corrupt_rows_are_reported_and_repaired_after_a_restart"),
+        "I18: known damage is not reported",
+    ),
+    test(
+        ("restart-forgets-corrupt-rows", "A restart empties the queue of corrupt rows."),
+        ("strong", "damage::corrupt_rows_are_reported_and_repaired_after_a_restart"),
+        "I18: known damage is not reported",
+    ),
+    test(
+        ("acknowledgement-not-witnessed", "Replica messages carry no commit numbers."),
+        ("strong", "rollbacks::loss_of_one_acknowledged_write_is_detected"),
+        "the rollback went unnoticed",
+    ),
+    test(
+        ("own-vote-not-witnessed", "No peer learns of a coordinator's own vote."),
+        ("strong", "rollbacks::loss_of_one_acknowledged_write_is_detected"),
+        "the rollback went unnoticed",
+    ),
+    test(
+        ("witness-forgets-at-restart", "A witness does not load its peers' commits."),
+        ("strong", "rollbacks::restarts_of_the_witness_and_of_the_isolated_node_hide_nothing"),
+        "the rollback went unnoticed",
+    ),
+    test(
+        ("witnessed-commits-not-relayed", "A starting member learns no commits of others."),
+        ("strong", "rollbacks::witness_that_reaches_only_the_third_node_is_enough"),
+        "the rollback went unnoticed",
+    ),
+    test(
+        ("majority-confirms-directory", "A restarted node waits only for a majority."),
+        ("strong", "rollbacks::restarted_node_waits_for_a_live_member_but_not_forever"),
+        "a possible witness was not awaited",
+    ),
+    test(
+        ("read-precedes-rollback-check", "A restarted node serves quorum reads at once."),
+        ("strong", "rollbacks::rolled_back_node_does_not_count_in_a_strict_read"),
+        "I9: the key is absent",
+    ),
+    test(
         ("versioning-without-copies", "A replaced home enables versioning."),
         ("site_merge", "isolated_home_cannot_hide_a_later_write_below_a_version"),
         "an older write is current",

@@ -65,11 +65,8 @@ pub(crate) fn key(name: &str) -> Key {
 }
 
 impl TestCluster {
-    pub(crate) async fn new(nodes: u8, seed: u64, level: Level) -> Self {
+    pub(crate) async fn new(options: ClusterOptions, seed: u64, level: Level) -> Self {
         let world = World::new(Seed(seed), WorldOptions::default());
-        let (interval, purge_lag) = (Duration::from_secs(10), Duration::from_secs(60));
-        let repair = RepairSettings { interval, purge_lag };
-        let options = ClusterOptions { nodes, repair, ..ClusterOptions::default() };
         let cluster = Cluster::new(&world, options, Box::new(|_, _| {})).unwrap();
         world.nodes().into_iter().for_each(|node| cluster.start(node));
         cluster.init().await.unwrap();
@@ -178,8 +175,21 @@ pub(crate) fn with_cluster_of<F: Future<Output = ()>>(
     level: Level,
     test: impl FnOnce(Arc<TestCluster>) -> F,
 ) {
+    let (interval, purge_lag) = (Duration::from_secs(10), Duration::from_secs(60));
+    let repair = RepairSettings { interval, purge_lag };
+    let options = ClusterOptions { nodes, repair, ..ClusterOptions::default() };
+    with_options(options, seed, level, test);
+}
+
+/// Runs `test` with a cluster that has `options`, and a bucket at `level`.
+pub(crate) fn with_options<F: Future<Output = ()>>(
+    options: ClusterOptions,
+    seed: u64,
+    level: Level,
+    test: impl FnOnce(Arc<TestCluster>) -> F,
+) {
     let run = async move {
-        let harness = Arc::new(TestCluster::new(nodes, seed, level).await);
+        let harness = Arc::new(TestCluster::new(options, seed, level).await);
         let cluster = Arc::clone(&harness.cluster);
         test(harness).await;
         cluster.world().shut_down();

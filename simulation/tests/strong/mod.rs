@@ -4,6 +4,7 @@
 mod changes;
 mod contention;
 mod corruption;
+mod damage;
 mod foreign_store;
 mod harness;
 mod import;
@@ -14,6 +15,7 @@ mod races;
 mod registers;
 mod registry;
 mod replicas;
+mod rollbacks;
 mod rules;
 mod silent_replica;
 mod site_registry;
