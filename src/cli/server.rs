@@ -16,6 +16,7 @@ use tracing_subscriber::{EnvFilter, reload};
 use quorate_base::env::{
     BLOCKING_THREADS_MAX, BulkThreads, Tasks, blocking, log, mark_async_thread,
 };
+use quorate_base::types::with_causes;
 use quorate_node::config::{
     Config, ExtendedConfig, FilelessMode, GeneratedSettings, Log, LogFormat, MinioVariables,
     RootCredential, ignored_minio_variables,
@@ -28,7 +29,7 @@ use super::config_source::{
 };
 use super::log_queue::{self, QueuedStderr};
 use super::minio::MinioFlags;
-use super::report::Report;
+use super::report::{Exit, Report};
 use super::value_parsers;
 
 #[derive(Args, Debug)]
@@ -86,7 +87,11 @@ pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
     let result = runtime.block_on(Box::pin(serve(args, Arc::new(bulk.beside(runtime.handle())))));
     bulk.stop(EXIT_TIMEOUT);
     runtime.shutdown_timeout(EXIT_TIMEOUT);
-    result
+    // A direct write to a blocked stderr would keep a failed node from exiting.
+    result.or_else(|error| {
+        QueuedStderr.write_all(format!("error: {}\n", with_causes(error.as_ref())).as_bytes())?;
+        Ok(Report::text("").exit(Exit::Failed))
+    })
 }
 
 async fn serve(args: ServerArgs, tasks: Arc<dyn Tasks>) -> anyhow::Result<Report> {

@@ -178,7 +178,10 @@ impl Topology {
     /// Returns false if a member's disk is known to reject writes.
     pub(super) fn takes_writes(&self, node: NodeId) -> bool {
         match node == self.me() {
-            true => self.coordinator.replica().rows().stopped().is_none(),
+            true => {
+                self.coordinator.replica().rows().stopped().is_none()
+                    && self.coordinator.peers().takes_writes(node)
+            }
             false => self.coordinator.peers().takes_writes(node),
         }
     }

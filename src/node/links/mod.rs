@@ -57,7 +57,7 @@ static LINKS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
 pub(crate) struct LinkMonitor {
     histories: Mutex<BTreeMap<NodeId, LinkHistory>>,
     published: Mutex<String>,
-    last_check: service::CheckCache,
+    last_pings: service::PingCache,
 }
 
 /// Returns the faulty links that `peer` publishes, by destination.

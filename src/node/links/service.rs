@@ -21,6 +21,10 @@ pub(crate) const LINK_SERVICE: ServiceId = ServiceId(21);
 const TEST_TIMEOUT: Duration = Duration::from_secs(3);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The validity of a round of pings, for each peer. Anonymous clients can cause checks, so this limits
+/// a node to 100 pings per second in a cluster of any size.
+const VALIDITY_PER_PING: Duration = Duration::from_millis(10);
+
 /// A request. An empty message is a ping.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum LinkQuery {
@@ -38,8 +42,8 @@ pub(crate) struct SelfCheck {
     pub(crate) unreachable: BTreeSet<NodeId>,
 }
 
-/// The last check and the time at which it ended.
-pub(super) type CheckCache = tokio::sync::Mutex<Option<(Monotonic, SelfCheck)>>;
+/// The expiry of the last round of pings, and the peers that did not respond to it.
+pub(super) type PingCache = tokio::sync::Mutex<Option<(Monotonic, BTreeSet<NodeId>)>>;
 
 /// The reason why a query has no response.
 #[derive(Debug, thiserror::Error)]
@@ -100,23 +104,26 @@ impl Node {
         matches!(response, Ok(_) | Err(PeerError::Refused { .. }))
     }
 
-    /// Tests all disks and links. Concurrent callers share one test.
+    /// Tests all disks and links.
     async fn check_self(&self) -> SelfCheck {
         let clock = &*self.environment().clock;
+        let disks = timeout_at(clock, deadline_in(clock, TEST_TIMEOUT), self.do_disks_respond());
+        let (disks, unreachable) = join(disks, self.unreachable_peers()).await;
+        SelfCheck { do_disks_respond: disks == Some(true), unreachable }
+    }
+
+    /// Pings all peers that are up, unless a recent result is still valid.
+    async fn unreachable_peers(&self) -> BTreeSet<NodeId> {
+        let clock = &*self.environment().clock;
         let asked = clock.monotonic();
-        let mut last = self.links.last_check.lock().await;
-        if let Some((_, check)) = last.as_ref().filter(|(ended, _)| *ended > asked) {
-            return check.clone();
+        let mut last = self.links.last_pings.lock().await;
+        if let Some((_, unreachable)) = last.as_ref().filter(|(expiry, _)| *expiry > asked) {
+            return unreachable.clone();
         }
         let peers: Vec<NodeId> = self.live_peers().iter().map(|peer| peer.node).collect();
+        let validity = VALIDITY_PER_PING * u32::try_from(peers.len()).unwrap_or(u32::MAX);
         let ping = |peer| async move { (!self.reaches(peer).await).then_some(peer) };
-        let disks = timeout_at(clock, deadline_in(clock, TEST_TIMEOUT), self.do_disks_respond());
-        let (disks, unreachable) = join(disks, join_all(peers.into_iter().map(ping))).await;
-        let check = SelfCheck {
-            do_disks_respond: disks == Some(true),
-            unreachable: unreachable.into_iter().flatten().collect(),
-        };
-        *last = Some((clock.monotonic(), check.clone()));
-        check
+        let unreachable = join_all(peers.into_iter().map(ping)).await.into_iter().flatten();
+        last.insert((deadline_in(clock, validity), unreachable.collect())).1.clone()
     }
 }
