@@ -11,6 +11,7 @@ mod costs;
 mod coverage;
 mod determinism;
 mod disks;
+mod fixed_seeds;
 mod folders;
 mod gossip;
 mod hangs;

@@ -7,6 +7,7 @@ use clap::Args;
 use quorate_base::env::mutation::Mutation;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::mutations;
+use quorate_simulation::scenario::sites::FIXED_SEEDS;
 use quorate_simulation::scenario::{self, Report, RunOptions, Scenario};
 use quorate_simulation::trace::TextLog;
 
@@ -24,6 +25,12 @@ pub(super) struct Arguments {
     /// Run only this seed.
     #[arg(long)]
     seed: Option<u64>,
+    /// Run the fixed seeds of the scenario 'sites', which cover all of its features and faults.
+    #[arg(long, conflicts_with_all = ["seeds", "first", "seed", "scenario", "seconds"])]
+    fixed: bool,
+    /// Start no more seeds after this many seconds, which the scenarios share equally.
+    #[arg(long)]
+    within: Option<u64>,
     /// Print every event.
     #[arg(long)]
     verbose: bool,
@@ -60,8 +67,12 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     }
     let mutation = arguments.mutation.as_deref().map(mutations::find).transpose()?;
     let mut totals = Totals::default();
-    for scenario in super::scenarios(arguments.scenario.as_deref())? {
-        totals.add(run_seeds(scenario, mutation, arguments)?);
+    let name = if arguments.fixed { Some("sites") } else { arguments.scenario.as_deref() };
+    let scenarios = super::scenarios(name)?;
+    let shares = u32::try_from(scenarios.len())?;
+    let within = arguments.within.map_or(Duration::MAX, |it| Duration::from_secs(it) / shares);
+    for scenario in scenarios {
+        totals.add(run_seeds(scenario, mutation, arguments, within)?);
     }
     totals.print();
     Ok(totals.failed.is_empty())
@@ -72,21 +83,28 @@ fn run_seeds(
     scenario: Scenario,
     mutation: Option<Mutation>,
     arguments: &Arguments,
+    within: Duration,
 ) -> anyhow::Result<Totals> {
     println!("scenario {}: {}", scenario.name, scenario.about);
     let (first, count) =
         arguments.seed.map_or((arguments.first, arguments.seeds), |seed| (seed, 1));
     let text = if arguments.verbose { TextLog::On } else { TextLog::Off };
     let options = RunOptions { span: Duration::from_secs(arguments.seconds), text };
-    let run_one = |seed: Seed| {
+    let run_one = |number: u64| {
+        let seed =
+            Seed(if arguments.fixed { FIXED_SEEDS[usize::try_from(number)?] } else { number });
         let report = mutations::run_with(mutation, scenario, seed, options)?;
         if arguments.twice {
             check_determinism(mutation, scenario, options, &report)?;
         }
         Ok(report)
     };
-    let seeds = first..first.saturating_add(count);
-    let totals = sweep::run(scenario.name, seeds, arguments.jobs, &run_one, &mut print)?;
+    let seeds = if arguments.fixed {
+        0..FIXED_SEEDS.len() as u64
+    } else {
+        first..first.saturating_add(count)
+    };
+    let totals = sweep::run(scenario.name, seeds, (arguments.jobs, within), &run_one, &mut print)?;
     if let (Some(&(_, seed)), false) = (totals.failed.first(), arguments.no_shrink) {
         failure::report_failure(scenario, Seed(seed), mutation, options)?;
     }

@@ -10,7 +10,6 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_simulation::coverage::{Counts, MARKS, POINTS};
-use quorate_simulation::entropy::Seed;
 use quorate_simulation::scenario::Report;
 
 /// The interval between progress lines.
@@ -114,15 +113,16 @@ pub(super) fn format_counts(counts: &Counts) -> String {
     entries.join(", ")
 }
 
-/// Runs `run_one` for each seed and passes the reports to `show` in seed order.
+/// Runs `run_one` for each number in `seeds` and passes the reports to `show` in that order. No run
+/// starts after `within`.
 ///
 /// # Errors
 /// Returns the first error of any run, after all started runs have finished.
 pub(super) fn run(
     scenario: &'static str,
     seeds: Range<u64>,
-    jobs: usize,
-    run_one: &(dyn Fn(Seed) -> anyhow::Result<Report> + Sync),
+    (jobs, within): (usize, Duration),
+    run_one: &(dyn Fn(u64) -> anyhow::Result<Report> + Sync),
     show: &mut dyn FnMut(&Report),
 ) -> anyhow::Result<Totals> {
     let count = seeds.end - seeds.start;
@@ -140,8 +140,11 @@ pub(super) fn run(
         for _ in 0..jobs {
             let (sender, next, end) = (sender.clone(), &next, seeds.end);
             let work = move || loop {
+                if started.elapsed() >= within {
+                    return;
+                }
                 let seed = next.fetch_add(1, Ordering::Relaxed);
-                if seed >= end || sender.send((seed, run_one(Seed(seed)))).is_err() {
+                if seed >= end || sender.send((seed, run_one(seed))).is_err() {
                     return;
                 }
             };

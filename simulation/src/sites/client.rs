@@ -36,6 +36,11 @@ impl Client {
         Self { access_key: access_key.to_owned(), ..self }
     }
 
+    /// Returns a client that dates its signatures by `clock`.
+    pub(crate) fn with_clock(self, clock: Arc<dyn Clock>) -> Self {
+        Self { clock, ..self }
+    }
+
     /// Sends an S3 request.
     ///
     /// # Errors

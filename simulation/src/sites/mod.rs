@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::Context;
 
 use quorate_base::env::Clock;
+use quorate_base::types::NodeId;
 use quorate_node::config::Config;
 use quorate_node::{Node, Services};
 use quorate_sync::sites::{AddSite, SiteAddress};
@@ -66,8 +67,17 @@ impl Site {
     /// Returns a client of the member with this index, modulo the number of members.
     #[must_use]
     pub fn client(&self, index: u64) -> Client {
-        let mut hosts = self.hosts();
-        let host = hosts.swap_remove(usize::try_from(index % hosts.len() as u64).unwrap_or(0));
+        self.client_of(self.member(index))
+    }
+
+    /// Returns the member with this index, modulo the number of members.
+    pub(crate) fn member(&self, index: u64) -> NodeId {
+        let members = self.cluster.members();
+        members[usize::try_from(index % members.len() as u64).unwrap_or(0)]
+    }
+
+    pub(crate) fn client_of(&self, node: NodeId) -> Client {
+        let host = host_name(self.name, node.as_bytes()[0]);
         let uplink = Uplink { internet: Arc::clone(&self.internet), cluster: None };
         Client { uplink, clock: Arc::clone(&self.clock), host, access_key: ACCESS_KEY.to_owned() }
     }
@@ -153,6 +163,17 @@ impl Deployment {
     pub async fn start(
         seed: Seed,
         clusters: &[(&'static str, ClusterOptions)],
+        settings: (&Config, WorldOptions),
+    ) -> anyhow::Result<Self> {
+        let deployment = Self::new(seed, clusters, settings)?;
+        deployment.boot().await?;
+        Ok(deployment)
+    }
+
+    /// Creates the clusters with all machines off.
+    pub(crate) fn new(
+        seed: Seed,
+        clusters: &[(&'static str, ClusterOptions)],
         (config, options): (&Config, WorldOptions),
     ) -> anyhow::Result<Self> {
         let time = WorldTime::begin();
@@ -165,13 +186,17 @@ impl Deployment {
             let site = deployment.create_site(name, (&world, cluster), config.clone())?;
             deployment.clusters.insert(0, site);
         }
-        for site in &deployment.clusters {
+        Ok(deployment)
+    }
+
+    pub(crate) async fn boot(&self) -> anyhow::Result<()> {
+        for site in &self.clusters {
             site.cluster.founders().into_iter().for_each(|node| site.cluster.start(node));
             site.cluster.init().await?;
             site.start();
         }
-        time.sleep(Duration::from_secs(3)).await;
-        Ok(deployment)
+        self.time.sleep(Duration::from_secs(3)).await;
+        Ok(())
     }
 
     fn create_site(

@@ -14,7 +14,7 @@ use quorate_network::client::s3::S3Request;
 use quorate_sync::sites::{ConflictAction, ConflictKind};
 
 use super::features::Feature;
-use super::ledger::{Action, WriteId};
+use super::ledger::{Action, Write, WriteId};
 use super::model::{KeyModel, Version};
 use super::operator::placement_at;
 use super::{BUCKET, Run, SETTLE_TIMEOUT};
@@ -34,7 +34,7 @@ fn current_of<'a>(contents: &'a Contents, key: &str) -> Option<&'a Version> {
     versions_of(contents, key).first().filter(|version| version.data.is_some())
 }
 
-async fn read_data(
+pub(super) async fn read_data(
     site: &Site,
     bucket: &str,
     (key, version): (&Key, Option<VersionId>),
@@ -69,6 +69,7 @@ impl Run {
             .eventually(COMPARISON_TIMEOUT, async || self.agreed_contents().await)
             .await?;
         let now = self.now();
+        self.ledger.borrow_mut().audits.push(now);
         self.deployment.eventually(SETTLE_TIMEOUT, async || self.collect_conflicts().await).await?;
         for key in &self.keys() {
             let (ledger, versions) = (&self.ledger.borrow(), versions_of(&contents, key));
@@ -246,11 +247,28 @@ impl Run {
             .iter()
             .filter(|it| it.is_put() && it.is_acknowledged() && it.etag.is_some() && !it.is_entry())
         {
-            let is_announced =
-                events.get(&put.key).is_some_and(|all| all.iter().any(|it| it.1 == put.etag));
-            ensure!(is_announced, "I2: {put:?} has no event");
+            let sequencers = |write: &Write| -> Vec<&String> {
+                let all = events.get(&write.key).into_iter().flatten();
+                all.filter(|it| it.1.is_some() && it.1 == write.etag).map(|it| &it.0).collect()
+            };
+            let Some(last) = sequencers(put).pop() else {
+                // The undelivered events of a destroyed site are lost.
+                let is_recent = !ledger.has_audit_in(put.time.end..ledger.lost_at);
+                ensure!(
+                    ledger.lost_site == Some(put.site) && is_recent,
+                    "I2: {put:?} has no event"
+                );
+                continue;
+            };
+            let mut earlier =
+                ledger.of(&put.key).filter(|it| it.site == put.site && put.supersedes(it));
+            let misplaced =
+                earlier.find(|it| sequencers(it).first().is_some_and(|first| *first >= last));
+            ensure!(
+                misplaced.is_none(),
+                "I3: the event of {put:?} is ordered before {misplaced:?}"
+            );
         }
-        // The undelivered events of a destroyed site are lost.
         if !self.features.versioning.is_never() || ledger.lost_site.is_some() {
             return Ok(());
         }

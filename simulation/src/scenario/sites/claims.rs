@@ -4,13 +4,17 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 
+use quorate_base::types::Key;
+use quorate_catalog::CatalogError;
 use quorate_network::client::HttpResponse;
 use quorate_sync::bucket_replication::ReplicationReport;
 use quorate_sync::sites::{BucketPlacement, CopyState, FailoverReport};
 
+use super::audit::read_data;
 use super::features::Feature;
-use super::ledger::Action;
+use super::ledger::{Action, Write};
 use super::operator::placement_at;
+use super::responses::Observation;
 use super::{BUCKET, Run, SECOND_BUCKET};
 use crate::sites::Site;
 
@@ -24,26 +28,56 @@ async fn backup_status(site: &Site) -> anyhow::Result<ReplicationReport> {
 }
 
 impl Run {
-    /// Checks the data, the freshness and the replication status of a GET that started at `started`.
-    pub(super) fn check_read(
+    /// Checks the data, the freshness and the replication status of a successful GET.
+    pub(super) async fn check_read(
         &self,
-        site: &Site,
-        (key, started): (&str, Duration),
+        seen: Observation<'_>,
         response: &HttpResponse,
     ) -> anyhow::Result<()> {
+        let id = self.ledger.borrow().identify(seen.key, &response.body)?;
+        let (put, server) = (self.ledger.borrow().writes[id].clone(), seen.server);
+        let newer = self.replacement_of(&put, seen);
+        ensure!(newer.is_none(), "I2: {server} returned {put:?} after {newer:?}");
+        if response.header("x-amz-replication-status").as_deref() != Some("COMPLETED") {
+            return Ok(());
+        }
+        let is_unsent =
+            self.ledger.borrow().backup_down_since.is_some_and(|since| since < put.time.start);
+        ensure!(!is_unsent, "I14: {server} reports COMPLETED for {put:?}");
+        let stored = self.check_stored(self.backup(), &put).await;
+        stored.with_context(|| format!("I14: {server} reports COMPLETED"))
+    }
+
+    /// Returns whether every cluster that has received `put` must have it as its current object.
+    fn is_final(&self, put: &Write) -> bool {
         let ledger = self.ledger.borrow();
-        let put = &ledger.writes[ledger.identify(key, &response.body)?];
-        let server = response.header("x-quorate-served-by").unwrap_or(site.name.to_owned());
-        let newer = ledger.of(key).find(|it| {
-            it.replaces() && it.site == server && it.time.end < started && it.supersedes(put)
-        });
-        // The deletion of a version makes an older one current again.
-        let is_reverted = ledger.of(key).any(|it| it.action == Action::DeleteVersion);
-        ensure!(newer.is_none() || is_reverted, "I2: {server} returned {put:?} after {newer:?}");
-        let is_completed =
-            response.header("x-amz-replication-status").as_deref() == Some("COMPLETED");
-        let is_unsent = ledger.backup_down_since.is_some_and(|since| since < put.time.start);
-        ensure!(!(is_completed && is_unsent), "I14: {server} reports COMPLETED for {put:?}");
+        put.is_put()
+            && put.is_acknowledged()
+            && !put.is_entry()
+            && !self.features.expires(&put.key)
+            && !ledger.may_be_undone(put)
+            && ledger.of(&put.key).all(|it| !it.replaces() || it.id == put.id || put.supersedes(it))
+            && self.is_of_latest_term(put)
+    }
+
+    /// Reads the key of `put` at a cluster that is said to have received it.
+    async fn check_stored(&self, site: &Site, put: &Write) -> anyhow::Result<()> {
+        let (reader, key) = (site.clone(), Key::new(put.key.clone())?);
+        let read = site.command(|_| async move { read_data(&reader, BUCKET, (&key, None)).await });
+        let stored = match read.await {
+            Ok(data) => Some(self.ledger.borrow().identify(&put.key, &data)?),
+            Err(error) => match error.downcast_ref() {
+                Some(CatalogError::NoSuchKey | CatalogError::DeleteMarker { .. }) => None,
+                // A destination that is down neither confirms nor refutes the claim.
+                _ => return Ok(()),
+            },
+        };
+        self.count("claims");
+        ensure!(
+            stored == Some(put.id) || !self.is_final(put),
+            "{} has {stored:?} instead of {put:?}",
+            site.name
+        );
         Ok(())
     }
 
@@ -71,7 +105,8 @@ impl Run {
                 site.command(|node| async move { node.placements().show(BUCKET).await }).await
             {
                 self.judge(
-                    self.check_lag(&shown, asked)
+                    Box::pin(self.check_lag(&shown, asked))
+                        .await
                         .with_context(|| format!("I14: false lag at {}", site.name)),
                 );
             }
@@ -108,10 +143,18 @@ impl Run {
         Ok(())
     }
 
-    fn check_lag(&self, shown: &BucketPlacement, asked: Duration) -> anyhow::Result<()> {
+    async fn check_lag(&self, shown: &BucketPlacement, asked: Duration) -> anyhow::Result<()> {
         for copy in shown.copies.iter().filter(|copy| copy.state == CopyState::Ready) {
             let Some(lag) = copy.lag_ms.map(Duration::from_millis) else { continue };
-            self.check_delivered((&shown.home, &copy.site), asked.saturating_sub(lag))?;
+            let until = asked.saturating_sub(lag);
+            self.check_delivered((&shown.home, &copy.site), until)?;
+            let is_claimed =
+                |it: &&Write| it.site == shown.home && it.time.end < until && self.is_final(it);
+            let latest = self.ledger.borrow().writes.iter().rfind(is_claimed).cloned();
+            let site = self.sites().into_iter().find(|site| site.name == copy.site);
+            if let Some((site, put)) = site.zip(latest) {
+                self.check_stored(&site, &put).await?;
+            }
         }
         Ok(())
     }
@@ -121,7 +164,9 @@ impl Run {
         for bucket in plan.buckets.iter().filter(|it| it.bucket == BUCKET) {
             let Some(until) = bucket.replicated_until_unix_ms else { continue };
             let age = Duration::from_millis(self.deployment.clock.wall().0.saturating_sub(until));
-            self.check_delivered((&plan.site, &bucket.to), self.now().saturating_sub(age))
+            let until = self.now().saturating_sub(age);
+            self.ledger.borrow_mut().replicated_until.insert(plan.site.clone(), until);
+            self.check_delivered((&plan.site, &bucket.to), until)
                 .context("I14: false failover plan")?;
         }
         Ok(())

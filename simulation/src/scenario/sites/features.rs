@@ -38,6 +38,8 @@ pub(super) enum Feature {
     PlainBackup,
     /// The entries are registers instead of a counter and a set.
     Registers,
+    /// The operator edits the lifecycle and replication rules during incidents.
+    RuleChanges,
     Tags,
     /// A tenant owns the usual names of the conflict buckets.
     TakenNames,
@@ -74,6 +76,7 @@ impl Features {
             (Feature::Multipart, true),
             (Feature::Packing, true),
             (Feature::PlainBackup, versioning == Enabled),
+            (Feature::RuleChanges, true),
             (Feature::Tags, true),
             (Feature::TakenNames, true),
         ];
@@ -86,6 +89,19 @@ impl Features {
             enabled.remove(&Feature::Entries);
         }
         Self { sites, versioning, enabled }
+    }
+
+    /// Returns the names of the settings that have an effect in this run.
+    pub(super) fn names(&self) -> BTreeSet<String> {
+        let effective = self.enabled.iter().filter(|feature| match feature {
+            Feature::Active | Feature::TakenNames => self.sites > 1,
+            Feature::PlainBackup => self.has(Feature::Backup),
+            Feature::Registers => self.has(Feature::Entries),
+            Feature::Entries => !self.has(Feature::Registers),
+            _ => true,
+        });
+        let others = [format!("{} sites", self.sites), format!("versioning {:?}", self.versioning)];
+        effective.map(|feature| format!("{feature:?}")).chain(others).collect()
     }
 
     pub(super) fn has(&self, feature: Feature) -> bool {

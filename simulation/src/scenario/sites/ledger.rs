@@ -1,10 +1,11 @@
 //! The ledger of all writes, as the clients observed them. It knows nothing about stamps or merges.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use quorate_base::types::NodeId;
 
 /// The prefix of the keys that belong to the key-value API.
 pub(super) const ENTRY_PREFIX: &str = "kv/";
@@ -112,8 +113,22 @@ pub(super) struct Ledger {
     pub(super) revoked_keys: Vec<String>,
     /// The start of the current outage of the backup cluster.
     pub(super) backup_down_since: Option<Duration>,
+    /// The start of the current period without incidents and random faults.
+    pub(super) calm_since: Option<Duration>,
+    /// Whether machines fail or responses are lost at random during this round.
+    pub(super) has_random_faults: bool,
+    /// The site and the machines that have a gray failure.
+    pub(super) faulty: Option<(&'static str, Vec<NodeId>)>,
+    /// The times at which all sites were found to agree.
+    pub(super) audits: Vec<Duration>,
+    /// The time up to which a failover has reported the writes of each failed site as replicated.
+    pub(super) replicated_until: BTreeMap<String, Duration>,
+    /// The name of the backup in replication rules.
+    pub(super) backup_arn: Option<String>,
     /// The site that was destroyed.
     pub(super) lost_site: Option<&'static str>,
+    /// The time of that destruction.
+    pub(super) lost_at: Duration,
 }
 
 /// Returns the data of a PUT. Every line names the write.
@@ -125,6 +140,16 @@ impl Ledger {
     /// Iterates over the writes of `key` that may have taken effect.
     pub(super) fn of<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a Write> {
         self.writes.iter().filter(move |it| it.key == key && it.outcome != Outcome::Rejected)
+    }
+
+    pub(super) fn has_audit_in(&self, period: Range<Duration>) -> bool {
+        self.audits.iter().any(|time| period.contains(time))
+    }
+
+    /// Returns whether a client may have deleted the version that `write` created.
+    pub(super) fn may_be_undone(&self, write: &Write) -> bool {
+        self.of(&write.key)
+            .any(|it| it.action == Action::DeleteVersion && it.version == write.version)
     }
 
     /// Returns whether `write` cannot have reached `site` by the time `until`.

@@ -1,34 +1,25 @@
 //! Fast disks that sometimes fill up, a transition to regular disks, and the audit of both.
 
-use std::time::Duration;
-
 use anyhow::{Context, ensure};
 use quorate_base::types::{Key, Medium};
 use quorate_catalog::CatalogError;
 
 use super::features::Feature;
-use super::{BUCKET, Run, SETTLE_TIMEOUT};
+use super::{BUCKET, Run};
 use crate::disk::SimDisk;
 use crate::entropy::Seed;
+use crate::sites::Deployment;
+
+/// Gives all machines a fast disk for `STANDARD`, before their nodes start.
+pub(super) fn add_fast_disks(deployment: &Deployment) {
+    for site in &deployment.clusters {
+        for node in site.cluster.world().nodes() {
+            site.cluster.set_media(node, Medium::Fast);
+        }
+    }
+}
 
 impl Run {
-    /// Restarts all nodes with a fast disk for `STANDARD`.
-    pub(super) async fn add_fast_disks(&self) -> anyhow::Result<()> {
-        if !self.features.has(Feature::FastDisks) {
-            return Ok(());
-        }
-        for site in &self.deployment.clusters {
-            for node in site.cluster.world().nodes() {
-                site.cluster.set_media(node, Medium::Fast);
-            }
-            site.kill();
-            site.start();
-            site.cluster.all_up(SETTLE_TIMEOUT).await?;
-        }
-        self.deployment.time.sleep(Duration::from_secs(10)).await;
-        Ok(())
-    }
-
     /// Returns the lifecycle rule that moves versions off the fast disks, if the run has any.
     pub(super) fn transition_rule(&self) -> String {
         let rule = "<Rule><ID>cool</ID><Status>Enabled</Status>\

@@ -4,15 +4,20 @@
 //! A run consists of rounds. In each round, clients write while the operator plays one incident and
 //! the machines of the first site suffer their share of the plan's faults. All faults are then
 //! healed, and as soon as the sites claim to be in sync, the reference model judges their data.
+//! Other rounds have a single gray failure instead, which clients must not notice.
 
 mod audit;
 mod claims;
 mod entries;
 mod features;
+mod gray;
+mod imports;
 mod ledger;
 mod media;
 mod model;
 mod operator;
+mod responses;
+mod script;
 mod setup;
 mod values;
 mod workload;
@@ -23,21 +28,26 @@ use std::time::Duration;
 
 use anyhow::Context;
 use futures_util::FutureExt;
-use futures_util::future::{join, join_all};
+use futures_util::future::{LocalBoxFuture, join, join_all};
 
 use quorate_node::config::Config;
 
-use super::{Plan, Report, RunOptions, phases};
-use crate::cluster::{ClusterOptions, PowerMode};
+use super::{Plan, Report, RunOptions, health, phases};
+use crate::cluster::ClusterOptions;
 use crate::coverage::Counts;
 use crate::entropy::{Seed, fnv1a};
-use crate::faults::{Kind, MEMBERS, NETWORK, PlannedFault, pick};
+use crate::faults::{self, FaultMix, NETWORK, PlannedFault, pick};
 use crate::sites::{Deployment, Site};
 use crate::trace::{Event, TextLog};
 use crate::world::{World, WorldOptions, simulate};
 use features::{DAY, Feature, Features};
 use ledger::Ledger;
 use operator::{Incident, placement_at};
+use script::{OUTAGES, Round, UNEQUAL_ZONES};
+
+pub use script::generate_plan;
+#[doc(hidden)]
+pub use script::{FIXED_SEEDS, coverage_of};
 
 /// The bucket that the clients use, and its backup.
 const BUCKET: &str = "data";
@@ -49,26 +59,6 @@ const ROUND_MILLIS: u64 = 20_000;
 /// The time within which healed sites must be in sync.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Generates the plan of the first site. The other clusters have one node each.
-#[must_use]
-pub fn generate_plan(seed: Seed, span: Duration) -> Plan {
-    let is_large = Features::draw(seed).sites == 1 || seed.of("large").happens(150);
-    let plan = Plan {
-        partitions: 8,
-        answer_millis: 2_000,
-        mains: PowerMode::Steady,
-        ..Plan::sized(seed, if is_large { 3 } else { 1 })
-    };
-    if !is_large {
-        return plan;
-    }
-    let code = "2+1".parse().ok().filter(|_| seed.of("code").happens(500));
-    let spares = u8::from(seed.of("members").happens(300));
-    let machines = [Kind::Crash, Kind::Isolate, Kind::Pause];
-    let layouts: &[&[Kind]] = if spares > 0 { &[MEMBERS, &[Kind::SplitRanges]] } else { &[] };
-    Plan { code, spares, ..plan }.with_swarm(seed, span, &[NETWORK, &machines, &layouts.concat()])
-}
-
 /// Runs a plan.
 ///
 /// # Errors
@@ -76,10 +66,21 @@ pub fn generate_plan(seed: Seed, span: Duration) -> Plan {
 pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Report> {
     simulate(Box::pin(async {
         let run = Run::start(seed, plan).await?;
-        let rounds = (options.span.as_secs() * 1_000).div_ceil(ROUND_MILLIS);
+        let rounds = script::rounds(seed, plan, options.span);
         run.judge(Box::pin(run.play(seed, rounds)).await);
         Ok(run.finish(seed, options.text))
     }))?
+}
+
+/// Returns the faults of the second site in a round in which the first site follows `plan`.
+fn plan_of_second_site(site: &Site, plan: &Plan, seed: Seed) -> Plan {
+    let (nodes, seed) = (site.cluster.members(), seed.of("second site"));
+    let mut faults = Vec::new();
+    if nodes.len() > 1 && !plan.faults.is_empty() {
+        let mix = FaultMix::swarm(seed, &[NETWORK, OUTAGES]);
+        faults = faults::plan(seed, &nodes, Duration::from_millis(ROUND_MILLIS), &mix);
+    }
+    Plan { faults, ..plan.clone() }
 }
 
 /// The state of a run.
@@ -87,6 +88,7 @@ struct Run {
     deployment: Deployment,
     features: Features,
     plan: Plan,
+    round: Cell<Option<Round>>,
     ledger: RefCell<Ledger>,
     /// The sets whose TTL was extended in time during this round.
     renewed_sets: RefCell<Vec<String>>,
@@ -105,16 +107,27 @@ impl Run {
         first.bays = first.bays.max(features.has(Feature::FastDisks).into());
         (config.packing.enabled, config.packing.age) = (features.has(Feature::Packing), DAY);
         let small = ClusterOptions { nodes: 1, spares: 0, code: None, ..first };
+        let others = script::site_sizes(seed, plan).into_iter().skip(1).chain([1]);
+        let options =
+            [first].into_iter().chain(others.map(|nodes| ClusterOptions { nodes, ..small }));
         let names = SITE_NAMES.into_iter().take(features.sites).chain(["backup"]);
-        let clusters: Vec<_> = names.zip([first, small, small, small]).collect();
+        let clusters: Vec<_> = names.zip(options).collect();
         let blocking_max = Duration::from_millis(plan.blocking_millis);
         let world = WorldOptions { blocking_max, ..WorldOptions::default() };
-        let deployment = Deployment::start(seed, &clusters, (&config, world)).await?;
+        let deployment = Deployment::new(seed, &clusters, (&config, world))?;
+        if usize::from(plan.nodes) == UNEQUAL_ZONES.len() {
+            deployment.clusters[0].cluster.set_zones(&UNEQUAL_ZONES);
+        }
+        if features.has(Feature::FastDisks) {
+            media::add_fast_disks(&deployment);
+        }
+        deployment.boot().await?;
         let (ledger, renewed_sets, is_writing, operations, violations, lines) = <_>::default();
         Ok(Self {
             deployment,
             features,
             plan: plan.clone(),
+            round: Cell::new(None),
             ledger,
             renewed_sets,
             is_writing,
@@ -124,22 +137,30 @@ impl Run {
         })
     }
 
-    async fn play(&self, seed: Seed, rounds: u64) -> anyhow::Result<()> {
-        self.note(&format!("{:?} with {} nodes", self.features, self.plan.nodes));
-        self.add_fast_disks().await?;
+    async fn play(&self, seed: Seed, rounds: Vec<Round>) -> anyhow::Result<()> {
+        let (sizes, code) = (script::site_sizes(seed, &self.plan), self.plan.code);
+        self.note(&format!("{:?} with {sizes:?} nodes and the code {code:?}", self.features));
         Box::pin(self.set_up()).await.context("the setup failed")?;
-        for round in 0..rounds {
+        for (round, event) in (0..).zip(rounds) {
             self.deployment.eventually(SETTLE_TIMEOUT, async || self.place_copies().await).await?;
             self.settle().await?;
             let seed = seed.of("round").with(round);
-            let incident = match self.features.sites {
-                1 => Incident::Partition,
-                _ => Incident::draw(seed, rounds - round - 1),
-            };
-            self.note(&format!("round {round}: {incident:?} with the home {}", self.home()?.name));
-            match incident {
-                Incident::Restore => Box::pin(self.play_restore(round, seed)).await?,
-                _ => Box::pin(self.play_round(round, incident, seed)).await?,
+            self.note(&format!("round {round}: {event:?} with the home {}", self.home()?.name));
+            self.round.set(Some(event));
+            match event {
+                Round::Gray(failure, site) => {
+                    Box::pin(self.play_gray_round(failure, &self.deployment.clusters[site], seed))
+                        .await?;
+                }
+                Round::Incident(Incident::Restore) => {
+                    Box::pin(self.play_restore(round, seed)).await?
+                }
+                Round::Incident(incident) => {
+                    Box::pin(self.play_round(round, incident, seed)).await?
+                }
+            }
+            for site in self.sites() {
+                Box::pin(health::is_not_critical(&site.cluster)).await?;
             }
             if !self.violations.borrow().is_empty() {
                 break;
@@ -152,13 +173,22 @@ impl Run {
         let (sites, home, started) = (self.sites(), self.home()?, self.now());
         let (first, plan) = (&sites[0], self.plan_of_round(round));
         self.is_writing.set(true);
-        let incidents =
-            join(self.operate(incident, &home, seed), phases::inject_faults(&first.cluster, &plan));
+        let mut plans = vec![plan.clone()];
+        plans.extend(sites.get(1).map(|second| plan_of_second_site(second, &plan, seed)));
+        self.disturb_targets(seed);
+        let losses = pick(seed.of("losses"), &[0, 0, 30]);
+        self.deployment.internet.lose_responses(losses);
+        let is_calm = losses == 0 && plan.faults.is_empty();
+        self.ledger.borrow_mut().has_random_faults = !is_calm;
+        self.ledger.borrow_mut().calm_since = is_calm.then_some(started);
+        let faults =
+            sites.iter().zip(&plans).map(|(it, plan)| phases::inject_faults(&it.cluster, plan));
+        let incidents = join(self.operate(incident, &home, seed), join_all(faults));
         let mut tasks = vec![incidents.map(|_| self.is_writing.set(false)).boxed_local()];
-        for site in &sites {
-            tasks.push(self.run_client(site, seed.of(site.name)).boxed_local());
-            tasks.push(self.watch_lag(site).boxed_local());
-        }
+        tasks.extend(self.clients(&sites, seed));
+        let imports =
+            round == 0 && incident != Incident::Loss && self.features.has(Feature::Import);
+        tasks.extend(imports.then(|| self.import_during_round(first, seed).boxed_local()));
         for member in (0..u64::from(plan.nodes)).filter(|_| plan.nodes > 1) {
             tasks.push(self.renew_sets(first, seed.of("sets").with(member)).boxed_local());
             tasks.push(self.read_sets(first, member).boxed_local());
@@ -177,6 +207,9 @@ impl Run {
             self.give_up(home.name).await?;
         }
         Box::pin(self.audit()).await?;
+        if imports {
+            Box::pin(self.audit_import(first)).await?;
+        }
         self.deployment.eventually(SETTLE_TIMEOUT, async || self.audit_media().await).await?;
         if self.sites()[0].name == first.name {
             self.deployment
@@ -184,6 +217,17 @@ impl Run {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Returns the clients that run in every round.
+    fn clients<'a>(&'a self, sites: &'a [Site], seed: Seed) -> Vec<LocalBoxFuture<'a, ()>> {
+        let at = |site: &'a Site| {
+            [
+                self.run_client(site, seed.of(site.name)).boxed_local(),
+                self.watch_lag(site).boxed_local(),
+            ]
+        };
+        sites.iter().flat_map(at).collect()
     }
 
     /// Plays a round, revokes a key, and then returns one site to its state from before both. The
@@ -273,6 +317,8 @@ impl Run {
 
     /// Records the error of a check as a violation.
     fn judge(&self, check: anyhow::Result<()>) {
-        self.violations.borrow_mut().extend(check.err().map(|error| format!("{error:#}")));
+        let Err(error) = check else { return };
+        let round = self.round.get().map(|round| format!(" in {round:?}")).unwrap_or_default();
+        self.violations.borrow_mut().push(format!("{error:#} (at {:?}{round})", self.now()));
     }
 }

@@ -145,11 +145,19 @@ impl KeyModel<'_> {
 
     fn check_tag(&self, put: &Write, stored: &Version) -> anyhow::Result<()> {
         // A site that deleted the version has also deleted the tags that it had not sent.
-        if !self.changes(put, Action::DeleteVersion).is_empty() {
-            return Ok(());
-        }
+        let deletions = self.changes(put, Action::DeleteVersion);
+        let is_safe = |tag: &&Write| {
+            deletions.iter().all(|it| {
+                self.ledger.has_audit_in(tag.time.end..it.time.start)
+                    || self.ledger.has_audit_in(it.time.end..tag.time.start)
+            })
+        };
         let current = stored.tag.and_then(|id| self.ledger.writes.get(id));
-        for tag in self.changes(put, Action::Tag).into_iter().filter(|it| it.is_acknowledged()) {
+        for tag in self
+            .changes(put, Action::Tag)
+            .into_iter()
+            .filter(|it| it.is_acknowledged() && is_safe(it))
+        {
             ensure!(
                 current.is_some_and(|it| !tag.supersedes(it)),
                 "I2: {stored:?} lacks the tag of {tag:?}"

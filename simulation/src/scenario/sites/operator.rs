@@ -88,13 +88,19 @@ impl Run {
 
     /// Plays an incident while the clients write. `home` is the home at the start of the round.
     pub(super) async fn operate(&self, incident: Incident, home: &Site, seed: Seed) {
-        self.disturb_targets(seed);
         self.pause(seed.of("before"), 2_000..5_000).await;
         if self.features.has(Feature::Encryption) && seed.of("rotation").happens(300) {
             let rotated = home
                 .command(|node| async move { node.registry().rotate_key(&KeyName::usual()).await });
             self.report("rotations", rotated.await.map(drop));
         }
+        if self.features.has(Feature::RuleChanges) {
+            self.report(
+                "rule changes",
+                Box::pin(self.write_rules(home, seed.between(2, 999))).await,
+            );
+        }
+        self.ledger.borrow_mut().calm_since = None;
         let sites = self.sites();
         let others: Vec<&Site> = sites.iter().filter(|site| site.name != home.name).collect();
         if !others.is_empty() {
@@ -124,9 +130,8 @@ impl Run {
         }
     }
 
-    fn disturb_targets(&self, seed: Seed) {
+    pub(super) fn disturb_targets(&self, seed: Seed) {
         let internet = &self.deployment.internet;
-        internet.lose_responses(pick(seed.of("losses"), &[0, 0, 30]));
         for target in ["backup", WEBHOOK].into_iter().filter(|it| seed.of(it).happens(400)) {
             self.note(&format!("{target} is down"));
             if target != WEBHOOK {
@@ -136,14 +141,19 @@ impl Run {
         }
     }
 
-    /// Records the result of a command, which may fail during an incident.
+    /// Records the result of a command, which only a random fault may cause to fail.
     fn report(&self, command: &'static str, result: anyhow::Result<()>) {
         match result {
             Ok(()) => {
                 self.count(command);
                 self.note(&format!("{command}: done"));
             }
-            Err(error) => self.note(&format!("{command}: {error:#}")),
+            Err(error) if self.ledger.borrow().has_random_faults => {
+                self.note(&format!("{command}: {error:#}"))
+            }
+            Err(error) => {
+                self.judge(Err(error.context(format!("I8: one of the {command} failed"))))
+            }
         }
     }
 
@@ -180,7 +190,13 @@ impl Run {
             }
             2 => {
                 let none = SetPlacementRequest { copies: Some(Vec::new()), ..<_>::default() };
-                self.report("dropped copies", set_placement(home, BUCKET, none).await);
+                // An isolated site can change a placement only if it is the principal.
+                match set_placement(home, BUCKET, none).await {
+                    Err(error) if format!("{error:#}").contains("principal") => {
+                        self.note(&format!("the copies stay: {error:#}"))
+                    }
+                    result => self.report("dropped copies", result),
+                }
             }
             3 => self.report("mutual failovers", self.fail_over(survivor.name, home).await),
             _ => {}
@@ -203,11 +219,13 @@ impl Run {
         }
     }
 
-    /// Destroys a site, together with the writes that it has accepted since `since`.
+    /// Destroys a site, together with the writes that it has accepted since `since` and that no
+    /// failover has reported as replicated.
     pub(super) fn destroy(&self, site: &Site, since: Duration) {
         site.kill();
         let mut ledger = self.ledger.borrow_mut();
-        ledger.lost_site = Some(site.name);
+        (ledger.lost_site, ledger.lost_at) = (Some(site.name), self.now());
+        let since = ledger.replicated_until.get(site.name).map_or(since, |until| since.max(*until));
         let at_risk =
             ledger.writes.iter_mut().filter(|it| it.site == site.name && it.time.end >= since);
         at_risk.filter(|it| it.is_acknowledged()).for_each(|it| it.outcome = Outcome::Unknown);

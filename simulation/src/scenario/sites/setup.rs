@@ -6,16 +6,17 @@ use http::Method;
 use quorate_network::client::s3::S3Request;
 use quorate_registry::identities::Secret;
 use quorate_registry::{RemoteBucket, Target, Versioning};
-use quorate_sync::bucket_import::ImportOptions;
 
 use super::features::{EXPIRING, EXPIRY_DAYS, Feature, NONCURRENT_DAYS};
+use super::imports::{INCOMING, start_import};
 use super::ledger::{Action, Outcome, data_of};
 use super::values::{REGISTERS, SIBLINGS};
-use super::{BUCKET, Run, SECOND_BUCKET, SETTLE_TIMEOUT};
+use super::{BUCKET, Run, SECOND_BUCKET};
 use crate::sites::{ACCESS_KEY, REGION, SECRET_KEY, Site, WEBHOOK};
 
 /// The bucket of the backup cluster from which objects are imported.
-const ORIGIN: &str = "origin";
+pub(super) const ORIGIN: &str = "origin";
+pub(super) const ORIGIN_KEYS: [&str; 3] = ["key0", "key1", "key2"];
 
 async fn create_bucket(site: &Site, bucket: &str) -> anyhow::Result<()> {
     site.client(0).s3_ok(bucket, S3Request::bucket(Method::PUT)).await.map(drop)
@@ -100,18 +101,6 @@ impl Run {
     }
 
     async fn set_rules(&self, home: &Site) -> anyhow::Result<()> {
-        let mut rules = self.transition_rule();
-        if self.features.has(Feature::Lifecycle) {
-            rules += &format!(
-                "<Rule><Status>Enabled</Status><Filter><Prefix>{EXPIRING}</Prefix></Filter>\
-                 <Expiration><Days>{EXPIRY_DAYS}</Days></Expiration><NoncurrentVersionExpiration>\
-                 <NoncurrentDays>{NONCURRENT_DAYS}</NoncurrentDays>\
-                 </NoncurrentVersionExpiration></Rule>"
-            );
-        }
-        if !rules.is_empty() {
-            configure(home, ("lifecycle", "Lifecycle"), &rules).await?;
-        }
         if self.features.has(Feature::Events) {
             let arn = add_target(home, Target::new("hook", format!("https://{WEBHOOK}/").parse()?))
                 .await?;
@@ -124,7 +113,7 @@ impl Run {
         if self.features.has(Feature::Backup) {
             self.add_backup(home).await?;
         }
-        Ok(())
+        self.write_rules(home, 1).await
     }
 
     async fn add_backup(&self, home: &Site) -> anyhow::Result<()> {
@@ -133,10 +122,36 @@ impl Run {
             self.set_versioning(self.backup()).await?;
         }
         let arn = add_target(home, s3_target("backup", BUCKET)?).await?;
+        self.ledger.borrow_mut().backup_arn = Some(arn);
+        Ok(())
+    }
+
+    /// Sets the lifecycle and replication rules. All editions treat the clients' keys alike.
+    pub(super) async fn write_rules(&self, home: &Site, edition: u64) -> anyhow::Result<()> {
+        let mut rules = self.transition_rule();
+        if self.features.has(Feature::Lifecycle) {
+            rules += &format!(
+                "<Rule><Status>Enabled</Status><Filter><Prefix>{EXPIRING}</Prefix></Filter>\
+                 <Expiration><Days>{EXPIRY_DAYS}</Days></Expiration><NoncurrentVersionExpiration>\
+                 <NoncurrentDays>{NONCURRENT_DAYS}</NoncurrentDays>\
+                 </NoncurrentVersionExpiration></Rule>"
+            );
+        }
+        if edition > 1 {
+            rules += &format!(
+                "<Rule><Status>Enabled</Status><Filter><Prefix>{edition}/</Prefix></Filter>\
+                 <Expiration><Days>1</Days></Expiration></Rule>"
+            );
+        }
+        if !rules.is_empty() {
+            configure(home, ("lifecycle", "Lifecycle"), &rules).await?;
+        }
+        let Some(arn) = self.ledger.borrow().backup_arn.clone() else { return Ok(()) };
         let deletions =
             if self.features.replicates_version_deletions() { "Enabled" } else { "Disabled" };
         let rule = format!(
-            "<Role></Role><Rule><Status>Enabled</Status><Priority>1</Priority><Filter></Filter>\
+            "<Role></Role><Rule><Status>Enabled</Status><Priority>{edition}</Priority>\
+             <Filter></Filter>\
              <DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>\
              <DeleteReplication><Status>{deletions}</Status></DeleteReplication>\
              <ExistingObjectReplication><Status>Enabled</Status></ExistingObjectReplication>\
@@ -148,7 +163,7 @@ impl Run {
     /// Imports the first objects. A bucket cannot get a copy until its import has finished.
     async fn import(&self, home: &Site) -> anyhow::Result<()> {
         create_bucket(self.backup(), ORIGIN).await?;
-        for key in ["key0", "key1", "key2"] {
+        for key in ORIGIN_KEYS {
             let id =
                 self.begin(home, Action::Put(100), (key.to_owned(), Some("null".to_owned()))).id;
             self.backup()
@@ -160,15 +175,8 @@ impl Run {
                 (Outcome::Acknowledged, 0..=0, self.now());
         }
         add_target(home, s3_target(ORIGIN, ORIGIN)?).await?;
-        let services = home.services()?;
-        let importer = services.importer().context("no importer")?;
-        let bucket = || services.node().registry().bucket(BUCKET).context("no bucket");
-        Box::pin(importer.start(&*bucket()?, ORIGIN, ImportOptions::default())).await?;
-        let finish = async || {
-            let requested = importer.finish(&*bucket()?).await.map(drop);
-            ensure!(bucket()?.settings.subscriptions.is_empty(), "still importing: {requested:?}");
-            Ok(())
-        };
-        self.deployment.eventually(SETTLE_TIMEOUT, finish).await
+        create_bucket(home, INCOMING).await?;
+        start_import(home, BUCKET).await?;
+        self.finish_import(home, BUCKET).await
     }
 }

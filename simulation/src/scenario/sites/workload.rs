@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use http::Method;
+use http::{Method, StatusCode};
 
 use quorate_network::client::HttpResponse;
 use quorate_network::client::s3::S3Request;
 
 use super::features::{EXPIRING, Feature};
 use super::ledger::{Action, Outcome, Write, data_of};
+use super::responses::Attempt;
 use super::{BUCKET, Run};
 use crate::entropy::Seed;
 use crate::faults::pick;
@@ -23,6 +24,15 @@ const CONTESTED_VERSIONS: usize = 5;
 const LATE_EFFECT: Duration = Duration::from_secs(60);
 const RETENTION: &str = "<Retention><Mode>COMPLIANCE</Mode>\
     <RetainUntilDate>2090-01-01T00:00:00Z</RetainUntilDate></Retention>";
+
+/// The requests with which a client stores an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PutStyle {
+    Plain,
+    Append,
+    Multipart,
+    IfAbsent,
+}
 
 impl Run {
     /// Sends requests to `site` until the round ends.
@@ -39,7 +49,11 @@ impl Run {
             let prefix = pick(seed.of("prefix"), &["", EXPIRING]);
             let key = format!("{prefix}key{}", seed.of("key").between(0, self.plan.keys.into()));
             match self.draw_action(seed) {
-                None => self.read(site, seed, &key).await,
+                None => {
+                    let attempt = || Attempt { site, member: seed.0, started: self.now() };
+                    self.judge(Box::pin(self.read(attempt(), &key)).await);
+                    self.judge(Box::pin(self.list(attempt())).await);
+                }
                 Some(action @ (Action::Put(_) | Action::Delete)) => {
                     self.write(site, seed, action, (key, None)).await
                 }
@@ -81,16 +95,6 @@ impl Run {
         Some((put.key.clone(), put.version.clone()))
     }
 
-    async fn read(&self, site: &Site, seed: Seed, key: &str) {
-        let started = self.now();
-        if let Ok(response) =
-            site.client(seed.0).s3_ok(BUCKET, S3Request::new(Method::GET, key)).await
-        {
-            self.count("reads");
-            self.judge(self.check_read(site, (key, started), &response));
-        }
-    }
-
     /// Adds a write with an unknown outcome to the ledger.
     pub(super) fn begin(
         &self,
@@ -128,7 +132,7 @@ impl Run {
         let terms: Vec<_> = sites.iter().map(|site| terms_at(site).min().unwrap_or(0)).collect();
         let response = Box::pin(self.send(&site.client(seed.0), seed, &write)).await;
         write.time.end = self.now();
-        match response {
+        match &response {
             Ok(response) if response.status.is_success() => {
                 let server = response.header("x-quorate-served-by").unwrap_or(site.name.to_owned());
                 for (site, before) in sites.iter().zip(terms).filter(|(it, _)| it.name == server) {
@@ -153,8 +157,33 @@ impl Run {
             }
         }
         self.note(&format!("{write:?}"));
-        let id = write.id;
-        self.ledger.borrow_mut().writes[id] = write;
+        self.ledger.borrow_mut().writes[write.id] = write.clone();
+        let attempt = Attempt { site, member: seed.0, started: write.time.start };
+        let style = if write.is_entry() || !write.is_put() {
+            PutStyle::Plain
+        } else {
+            self.draw_style(seed)
+        };
+        let request = format!("write {} ({style:?} {action:?})", write.id);
+        if let Some(answer) = self.answer((attempt, &request), &response) {
+            self.judge(self.check_write(attempt, (&write, style), answer));
+        }
+    }
+
+    fn uses(&self, feature: Feature, seed: Seed) -> bool {
+        self.features.has(feature) && seed.of(&format!("{feature:?}")).happens(300)
+    }
+
+    fn draw_style(&self, seed: Seed) -> PutStyle {
+        if self.uses(Feature::Appends, seed) {
+            PutStyle::Append
+        } else if self.uses(Feature::Multipart, seed) {
+            PutStyle::Multipart
+        } else if seed.of("condition").happens(200) {
+            PutStyle::IfAbsent
+        } else {
+            PutStyle::Plain
+        }
     }
 
     async fn send(
@@ -196,41 +225,60 @@ impl Run {
         key: &str,
         data: String,
     ) -> anyhow::Result<HttpResponse> {
-        let uses =
-            |feature| self.features.has(feature) && seed.of(&format!("{feature:?}")).happens(300);
-        let request = |method| S3Request::new(method, key);
-        let create = |method| match uses(Feature::Encryption) {
-            true => request(method).header("x-amz-server-side-encryption", "AES256"),
-            false => request(method),
+        let create = |method| match self.uses(Feature::Encryption, seed) {
+            true => S3Request::new(method, key).header("x-amz-server-side-encryption", "AES256"),
+            false => S3Request::new(method, key),
         };
-        if uses(Feature::Appends)
-            && let Ok(current) = client.s3_ok(BUCKET, request(Method::GET)).await
-        {
-            let append = request(Method::PUT)
-                .header("x-amz-write-offset-bytes", current.body.len().to_string());
-            return client.s3(BUCKET, append.bytes(data)).await;
-        }
-        if !uses(Feature::Multipart) {
-            return client.s3(BUCKET, create(Method::PUT).bytes(data)).await;
-        }
-        let created = client.s3_ok(BUCKET, create(Method::POST).query("uploads", "")).await?;
-        let upload = created.elements("UploadId").pop().context("no upload ID")?;
-        let part = request(Method::PUT).query("partNumber", "1").query("uploadId", &upload);
-        let etag =
-            client.s3_ok(BUCKET, part.bytes(data)).await?.header("etag").context("no ETag")?;
-        let part = format!("<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>");
-        let parts = format!("<CompleteMultipartUpload>{part}</CompleteMultipartUpload>");
-        let completed = client
-            .s3(BUCKET, request(Method::POST).query("uploadId", &upload).bytes(parts))
-            .await?;
-        // A slow completion reports its error in a response with the status 200.
-        anyhow::ensure!(completed.elements("Code").is_empty(), "the completion failed");
-        Ok(completed)
+        let request = match self.draw_style(seed) {
+            PutStyle::Plain => create(Method::PUT),
+            PutStyle::IfAbsent => create(Method::PUT).header("if-none-match", "*"),
+            PutStyle::Multipart => {
+                return upload(client, (BUCKET, key), create(Method::POST), data).await;
+            }
+            PutStyle::Append => {
+                let current = client.s3(BUCKET, S3Request::new(Method::GET, key)).await?;
+                match current.status {
+                    StatusCode::OK => S3Request::new(Method::PUT, key)
+                        .header("x-amz-write-offset-bytes", current.body.len().to_string()),
+                    StatusCode::NOT_FOUND => create(Method::PUT),
+                    _ => return Ok(current),
+                }
+            }
+        };
+        client.s3(BUCKET, request.bytes(data)).await
     }
 }
 
+/// Uploads `data` as one part, and returns the first unsuccessful response or else the last one.
+pub(super) async fn upload(
+    client: &Client,
+    (bucket, key): (&str, &str),
+    create: S3Request,
+    data: String,
+) -> anyhow::Result<HttpResponse> {
+    let created = client.s3(bucket, create.query("uploads", "")).await?;
+    if !created.status.is_success() {
+        return Ok(created);
+    }
+    let upload = created.elements("UploadId").pop().context("no upload ID")?;
+    let request = |method| S3Request::new(method, key).query("uploadId", &upload);
+    let stored =
+        client.s3(bucket, request(Method::PUT).query("partNumber", "1").bytes(data)).await?;
+    if !stored.status.is_success() {
+        return Ok(stored);
+    }
+    let etag = stored.header("etag").context("no ETag")?;
+    let part = format!("<Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>");
+    let parts = format!("<CompleteMultipartUpload>{part}</CompleteMultipartUpload>");
+    let completed = client.s3(bucket, request(Method::POST).bytes(parts)).await?;
+    // A slow completion reports its error in a response with the status 200.
+    let is_late_error = completed.status.is_success() && !completed.elements("Code").is_empty();
+    anyhow::ensure!(!is_late_error, "the completion failed: {:?}", completed.body);
+    Ok(completed)
+}
+
 /// Returns the bucket's term at each running member of `site`.
-fn terms_at(site: &Site) -> impl Iterator<Item = u64> {
+pub(super) fn terms_at(site: &Site) -> impl Iterator<Item = u64> {
     site.cluster.members().into_iter().filter_map(|node| {
         let bucket = site.cluster.node(node)?.registry().bucket(BUCKET)?;
         Some(bucket.settings.placement.as_ref().map_or(0, |placement| placement.term))
