@@ -226,6 +226,21 @@ pub const NAMED: &[Bug] = &[
         "an unsent object is COMPLETED",
     ),
     sites(
+        ("outage-reported-as-absence", "A request without a quorum gets 404."),
+        1,
+        "I9: an object is reported as absent",
+    ),
+    sites(
+        ("if-none-match-ignored", "A PUT ignores If-None-Match."),
+        1,
+        "I9: a conditional PUT replaces an object",
+    ),
+    sites(
+        ("listing-ends-early", "A listing returns only its first key."),
+        1,
+        "I9: a listing lacks an object",
+    ),
+    sites(
         ("backup-ignores-terms", "A target orders the writes of sites by time."),
         4,
         "I14: the backup has the losing write",

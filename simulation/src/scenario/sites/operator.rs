@@ -90,8 +90,10 @@ impl Run {
     pub(super) async fn operate(&self, incident: Incident, home: &Site, seed: Seed) {
         self.pause(seed.of("before"), 2_000..5_000).await;
         if self.features.has(Feature::Encryption) && seed.of("rotation").happens(300) {
-            let rotated = home
-                .command(|node| async move { node.registry().rotate_key(&KeyName::usual()).await });
+            let rotated = home.command(|node| async move {
+                node.registry().usual_key().await?;
+                node.registry().rotate_key(&KeyName::usual()).await
+            });
             self.report("rotations", rotated.await.map(drop));
         }
         if self.features.has(Feature::RuleChanges) {
