@@ -240,6 +240,11 @@ pub const NAMED: &[Bug] = &[
         1,
         "I9: a listing lacks an object",
     ),
+    test(
+        ("sole-home-stays-frozen", "The freeze of a bucket without copies never expires."),
+        ("site_merge", "interrupted_move_thaws_after_the_former_home_has_left"),
+        "writes fail forever",
+    ),
     sites(
         ("backup-ignores-terms", "A target orders the writes of sites by time."),
         4,

@@ -18,7 +18,9 @@ use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::sites::{ACCESS_KEY, Deployment, REGION, SECRET_KEY, Site};
 use quorate_simulation::world::{WorldOptions, simulate};
-use quorate_sync::sites::{ConflictAction, FailoverRequest, SetPlacementRequest};
+use quorate_sync::sites::{
+    ConflictAction, FailoverRequest, SetPlacementRequest, SwitchKind, SwitchRequest,
+};
 
 const BUCKET: &str = "data";
 const VERSIONED: &str =
@@ -482,6 +484,39 @@ fn failed_home_does_not_overwrite_a_plain_backup() {
         sites.heal().await;
         sites.sleep(30).await;
         assert_eq!(backup.s3("replica", object(Method::GET)).await.unwrap().body, "east");
+    });
+}
+
+#[test]
+fn interrupted_move_thaws_after_the_former_home_has_left() {
+    with_sites(&["east", "west"], PlacementMode::Follow, async |sites, all| {
+        let placement = || {
+            let bucket = all[0].node().unwrap().registry().bucket(BUCKET).unwrap();
+            bucket.settings.placement.clone().unwrap()
+        };
+        let request = SwitchRequest {
+            to: "west".to_owned(),
+            timeout_seconds: Some(40),
+            abort_uploads: true,
+            compare_first: false,
+        };
+        let moving = all[1].command(|node| async move {
+            node.placements().switch(BUCKET, SwitchKind::Move, request).await
+        });
+        let crash = async {
+            while placement().home != "west" {
+                sites.0.time.sleep(Duration::from_millis(1)).await;
+            }
+            all[1].kill();
+        };
+        assert!(join(moving, crash).await.0.is_err());
+        all[1].start();
+        sites.sleep(25).await;
+        assert!(placement().copies.is_empty() && placement().frozen.is_some());
+
+        sites.sleep(25).await;
+
+        put(&all[1], "thawed").await;
     });
 }
 

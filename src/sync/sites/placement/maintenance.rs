@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
 
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, TaskHandle, UnixMillis, Worker, log};
 use quorate_base::types::BucketId;
 use quorate_catalog::PurgeCursor;
@@ -98,7 +99,9 @@ impl Maintenance {
         let mut result = Ok(());
         for bucket in &*placements.watched.get(registry) {
             let Some(placement) = bucket.settings.placement.as_deref() else { continue };
-            if placement.copies.is_empty() && placement.dropping.is_empty() {
+            // The freeze of an interrupted move can outlast the former home's copy.
+            let must_thaw = placement.frozen.is_some() && !has_bug("sole-home-stays-frozen");
+            if placement.copies.is_empty() && placement.dropping.is_empty() && !must_thaw {
                 continue;
             }
             if let Err(error) = Box::pin(self.maintain(bucket, placement, &local)).await {
