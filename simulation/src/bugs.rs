@@ -245,6 +245,11 @@ pub const NAMED: &[Bug] = &[
         ("site_merge", "interrupted_move_thaws_after_the_former_home_has_left"),
         "writes fail forever",
     ),
+    test(
+        ("late-version-revives-backup", "A version below a delivered marker is sent to a target."),
+        ("site_merge", "version_that_arrives_below_a_marker_does_not_revive_a_plain_backup"),
+        "a deleted object returns",
+    ),
     sites(
         ("backup-ignores-terms", "A target orders the writes of sites by time."),
         4,

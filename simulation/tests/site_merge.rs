@@ -521,6 +521,30 @@ fn interrupted_move_thaws_after_the_former_home_has_left() {
 }
 
 #[test]
+fn version_that_arrives_below_a_marker_does_not_revive_a_plain_backup() {
+    with_sites(&["east", "west", "backup"], PlacementMode::Active, async |sites, all| {
+        configure(&all[0], "versioning", VERSIONED).await;
+        let backup = all[2].client(0);
+        backup.s3_ok("replica", S3Request::bucket(Method::PUT)).await.unwrap();
+        replicate_all(&all[0], "https://backup-1").await;
+        sites.sleep(3).await;
+        sites.0.internet.cut("west", "east");
+        sites.0.internet.cut("west", "backup");
+        put(&all[1], "deleted").await;
+        sites.sleep(1).await;
+        send(&all[0], object(Method::DELETE)).await;
+        sites.sleep(3).await;
+
+        sites.0.internet.heal();
+        sites.0.internet.cut("west", "backup");
+        sites.sleep(30).await;
+
+        let replica = backup.s3("replica", object(Method::GET)).await.unwrap();
+        assert_eq!(replica.status, StatusCode::NOT_FOUND);
+    });
+}
+
+#[test]
 fn backup_receives_the_hold_of_a_failed_home() {
     with_sites(&["east", "west", "backup"], PlacementMode::Follow, async |sites, all| {
         enable_locks(&all[0]).await;

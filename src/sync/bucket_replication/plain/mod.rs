@@ -204,12 +204,18 @@ impl PlainDelivery<'_> {
         let Some(version) = version.filter(|_| !current.as_ref().is_some_and(is_current)) else {
             return self.send_current(current).boxed().await;
         };
+        let is_hidden_at_site = current.is_none() && bucket.settings.placement.is_some();
+        if is_hidden_at_site && self.follows_its_deletion().boxed().await? {
+            return Ok(());
+        }
         let history = self.send_history(version).boxed().await;
         if history.as_ref().is_err_and(|error| !error.is_permanent()) {
             return history;
         }
         // The row of a version is delivered after the object record, so nothing follows it.
-        let is_ordered = self.request.version_row.is_none();
+        // At a site, a later change may be an older version, which does not repeat a deletion.
+        let is_ordered = self.request.version_row.is_none()
+            && !(is_hidden_at_site && change.summary.kind.is_deletion());
         let later = self.catalog.has_later_change(bucket, key, subscription.id, change.sequencer);
         if is_ordered && later.boxed().await? {
             return history;
@@ -219,6 +225,25 @@ impl PlainDelivery<'_> {
             Err(error) if !error.is_permanent() => Err(error),
             _ => history,
         }
+    }
+
+    /// Returns whether the change created a version of a deleted key, and no deletion remains to be
+    /// delivered. Such a version came from another site, and would revive the key at the destination.
+    async fn follows_its_deletion(&self) -> Result<bool, PlainError> {
+        let DeliveryRequest { bucket, subscription, key, change, .. } = self.request;
+        if !change.summary.kind.is_creation()
+            || self.has_expiration_rule()
+            || has_bug("late-version-revives-backup")
+        {
+            return Ok(false);
+        }
+        let pending = self.catalog.pending_changes(bucket, key, subscription.id).boxed().await?;
+        Ok(pending.is_some_and(|pending| {
+            pending.iter().any(|it| it.sequencer == change.sequencer)
+                && !pending
+                    .iter()
+                    .any(|it| it.sequencer > change.sequencer && it.summary.kind.is_deletion())
+        }))
     }
 
     /// Checks only the current state for a change that another site has delivered. Sequencers of
