@@ -263,7 +263,7 @@ impl Registry {
     ///
     /// # Errors
     /// Returns [`RegistryError::NoSuchBucket`] if the bucket was deleted, and
-    /// [`RegistryError::BucketChanging`] if the change does not reach this node in time.
+    /// [`RegistryError::Unavailable`] if the change does not reach this node in time.
     #[doc(hidden)]
     pub async fn refresh_bucket(
         &self,
@@ -283,7 +283,11 @@ impl Registry {
                 return Ok(refreshed);
             }
             if clock.monotonic() >= deadline {
-                return Err(RegistryError::BucketChanging);
+                let reason = format!(
+                    "a change of bucket {} has not reached this node yet; try again",
+                    bucket.name
+                );
+                return Err(RegistryError::Unavailable { outcome: Outcome::None, reason });
             }
             clock.sleep(CHANGE_POLL_INTERVAL).await;
         }
