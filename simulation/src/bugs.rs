@@ -471,6 +471,11 @@ pub const NAMED: &[Bug] = &[
         "a compare-and-swap stalls although a majority responds",
     ),
     test(
+        ("observed-write-repeated", "A blind write is repeated although a read saw it."),
+        ("strong", "silent_replica::write_that_was_read_and_overwritten_is_not_repeated"),
+        "an overwritten value returns",
+    ),
+    test(
         (
             "blind-write-despite-silence",
             "A write skips the prepare phase while a replica is silent.",

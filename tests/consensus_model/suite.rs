@@ -208,6 +208,24 @@ fn races() -> Vec<Plan> {
         plan("race of put, blind put", &[loser.at((1, 2)), rival]),
         plan("race of blind put, put", &[rival.at((1, 2)), loser.at((1, 2))]),
         plan("race of put, create", &[loser, create(2).at((2, 2)).reaching(0b110)]),
+        Plan {
+            watched: true,
+            ..plan(
+                "race of watched put, swap, blind put",
+                &[watched, swap(1, 3).reaching(0b110), rival.after(1).reaching(0b011)],
+            )
+        },
+        Plan {
+            watched: true,
+            ..plan(
+                "race of watched put, offer, blind put",
+                &[
+                    watched,
+                    swap(1, 3).offered_by(3).reaching(0b101),
+                    rival.after(1).reaching(0b011),
+                ],
+            )
+        },
         plan("race of blind puts", &[watched.reaching(0b011), rival]),
         Plan {
             watched: true,

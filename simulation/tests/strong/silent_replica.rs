@@ -49,6 +49,7 @@ async fn race_with_reader(harness: &TestCluster, fault: usize) {
     FAULTS[fault](harness);
     write(1, 0, 0).await;
     write(2, 1, 0).await;
+    join(read(1, 0), read(2, 0)).await;
     for race in 1..=40 {
         // After the longer pause, the gateways no longer take turns.
         pause(harness, if race % 4 == 0 { 0 } else { 2_500 }).await;
@@ -128,4 +129,26 @@ fn competing_creates_have_one_winner_and_no_error() {
             }
         });
     }
+}
+
+#[test]
+fn write_that_was_read_and_overwritten_is_not_repeated() {
+    with_cluster(180, Level::Strong, |harness| async move {
+        harness.sleep(5).await;
+        let network = harness.cluster.world().network();
+        // The first and the third node accept the write, but its gateway does not learn that.
+        network.cut(id(3), id(1));
+        network.set_deaf(id(2), 1_000);
+        let overwrite = async {
+            pause(&harness, 100).await;
+            network.set_deaf(id(2), 0);
+            assert_eq!(harness.text(2, "k").await.as_deref(), Some("first"));
+            harness.put(2, "k", "second", WriteCondition::Always).await.unwrap();
+        };
+
+        let first = Box::pin(harness.put(1, "k", "first", WriteCondition::Always));
+        let (first, ()) = join(first, Box::pin(overwrite)).await;
+
+        assert_eq!(harness.text(2, "k").await.as_deref(), Some("second"), "{first:?}");
+    });
 }

@@ -18,8 +18,8 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{
-    Level, ReadDetail, ReplicaPlan, RowKey, ScanEntry, ScanPage, ScanQuery, ScanVisibility,
-    ServiceLevel, TableId,
+    Level, Outcome, ReadDetail, ReplicaPlan, RowKey, ScanEntry, ScanPage, ScanQuery,
+    ScanVisibility, ServiceLevel, TableId,
 };
 use quorate_registry::{BucketRecord, routing_of};
 
@@ -61,7 +61,15 @@ impl Uploads<'_> {
         let Some(level) = weakest.filter(|_| !has_bug("upload-trusts-sloppy-read")) else {
             return Ok(None);
         };
-        Ok(Box::pin(self.catalog.coordinator.search(row, (n, level), is_wanted)).await?)
+        let found = Box::pin(self.catalog.coordinator.search(row, (n, level), is_wanted)).await?;
+        if found.is_some() && !bucket.level.is_sloppy() {
+            let reason = "the upload has not reached a majority of its replicas; retry the request";
+            return Err(CatalogError::Unavailable {
+                outcome: Outcome::None,
+                reason: reason.into(),
+            });
+        }
+        Ok(found)
     }
 
     /// Returns an upload's parts by number. They include each acknowledged part in `listed`, up to

@@ -265,9 +265,9 @@ impl ProposerDriver {
             (OperationKind::Write(..), RetryMode::AsNew)
                 if self.is_registry_current()
                     && self.can_all_vote()
-                    && !self.has_silent_minority() =>
+                    && !self.risks_unclear_race() =>
             {
-                self.observer_mark = Some(self.coordinator.observers.mark(&self.row.sort));
+                self.observer_mark = Some(self.coordinator.observers.mark(&self.row));
                 self.proposer.write_blind(ballot)
             }
             _ => self.proposer.prepare(ballot),

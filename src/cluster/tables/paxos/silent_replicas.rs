@@ -5,9 +5,8 @@
 //! also lets competing writes displace the evidence that R3 needs, which leaves the outcome unknown.
 //!
 //! If a write loses a race, the silent replica may be the only one that knows whether the write was
-//! chosen. R11 and R12 do without that knowledge if the write began with a prepare phase, so
-//! unconditional writes have one while a replica is known to be silent. R13 covers a blind write
-//! that was sent before the silence was noticed.
+//! chosen. R13 does without that knowledge if nothing read the key during the race. R11 and R12 also
+//! allow readers, but they need a prepare phase, which only the writes that are at risk pay for.
 //!
 //! Safety does not depend on the timing, because any request may time out at any moment.
 
@@ -30,10 +29,17 @@ impl ProposerDriver {
         self.plan.owners.iter().copied().filter(|node| self.coordinator.is_silent(*node))
     }
 
-    /// Returns whether some replicas are silent, and the others form a majority.
-    pub(super) fn has_silent_minority(&self) -> bool {
+    /// Returns whether a minority of the replicas is silent, and a blind write might lose a race that
+    /// R13 cannot resolve.
+    pub(super) fn risks_unclear_race(&self) -> bool {
+        let coordinator = &self.coordinator;
         let spare = self.plan.owners.len().saturating_sub(self.plan.writes());
-        (1..=spare).contains(&self.silent_replicas().count())
+        let can_rely_on_r13 = spare == 1
+            && self.plan.is_owner(coordinator.context.node)
+            && !coordinator.observers.is_recent(&self.row)
+            && !coordinator.expects_races();
+        !can_rely_on_r13
+            && (1..=spare).contains(&self.silent_replicas().count())
             && !has_bug("blind-write-despite-silence")
     }
 
@@ -42,7 +48,7 @@ impl ProposerDriver {
         let observers = &self.coordinator.observers;
         if (response.from, response.request) == (self.coordinator.context.node, self.request_number)
             && response.accepted_ballot().is_some()
-            && self.observer_mark.is_some_and(|mark| !observers.any_since(&self.row.sort, mark))
+            && self.observer_mark.is_some_and(|mark| !observers.any_since(&self.row, mark))
             && !has_bug("unobserved-write-stays-unknown")
         {
             self.proposer.record_unobserved(response.from);

@@ -41,6 +41,8 @@ pub const TURN_SERVICE: ServiceId = ServiceId(16);
 
 /// The time for which a key counts as contended after the last sign of contention.
 const CONTENTION_PERIOD: Duration = Duration::from_secs(2);
+/// The time for which a node expects further races after a race on any key.
+const RACE_MEMORY: Duration = Duration::from_secs(600);
 /// The maximum number of keys that a node remembers as contended.
 const CONTENDED_KEYS_MAX: usize = 4_096;
 /// The ratio of the request timeout to the longest wait for a turn, and to the longest turn.
@@ -86,6 +88,7 @@ pub(super) struct TurnState {
     contended: Mutex<BTreeMap<RowKey, Monotonic>>,
     /// The replicas that failed to grant a turn, with the time at which they may be asked again.
     failed: Mutex<BTreeMap<NodeId, Monotonic>>,
+    last_race: Mutex<Option<Monotonic>>,
     queues: RowLocks,
     /// The granted turns by token. Dropping the sender ends the turn.
     granted: Mutex<BTreeMap<u64, oneshot::Sender<()>>>,
@@ -116,9 +119,16 @@ impl Coordinator {
         is_contended
     }
 
+    /// Returns whether this node's clients have recently competed with other gateways for any key.
+    pub(super) fn expects_races(&self) -> bool {
+        let last_race = *self.paxos_state.turns.last_race.lock();
+        last_race.is_some_and(|at| self.context.clock.monotonic().since(at) < RACE_MEMORY)
+    }
+
     fn mark_contended(&self, row: &RowKey) {
         let (mut contended, now) =
             (self.paxos_state.turns.contended.lock(), self.context.clock.monotonic());
+        *self.paxos_state.turns.last_race.lock() = Some(now);
         if contended.len() >= CONTENDED_KEYS_MAX {
             contended.retain(|_, until| now < *until);
         }

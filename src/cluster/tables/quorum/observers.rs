@@ -5,12 +5,14 @@
 //! Every read, scan and foreign `Prepare` holds an [`Observation`] while it accesses the replica.
 //! Rows share counters, which can only make a row appear observed when it was not.
 
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicU32, AtomicU64};
 
-use crate::tables::replica::message::ReplicaRequest;
+use crate::tables::replica::message::{ReplicaRequest, ScanRequest};
+use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::votes::message::PaxosRequest;
 use quorate_base::codec::Crc32c;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::NodeId;
 
 const STRIPES: usize = 4_096;
@@ -19,13 +21,8 @@ const STRIPES: usize = 4_096;
 struct Counter {
     started: AtomicU64,
     finished: AtomicU64,
-}
-
-impl Counter {
-    fn begin(&self) -> Observation<'_> {
-        self.started.fetch_add(1, SeqCst);
-        Observation(self)
-    }
+    /// The hash of the key that was counted last.
+    latest: AtomicU32,
 }
 
 /// A request that is in progress.
@@ -37,45 +34,61 @@ impl Drop for Observation<'_> {
     }
 }
 
-/// The counters of one node.
-pub(in crate::tables) struct Observers {
-    rows: Vec<Counter>,
-    scans: Counter,
-}
+/// The counters of one node. A row is counted under its sort key, and a scan under its routing keys.
+pub(in crate::tables) struct Observers(Vec<Counter>);
 
 impl Observers {
     pub(super) fn new() -> Self {
-        let rows = std::iter::repeat_with(Counter::default).take(STRIPES).collect();
-        Self { rows, scans: Counter::default() }
+        Self(std::iter::repeat_with(Counter::default).take(STRIPES).collect())
     }
 
-    fn of_row(&self, sort: &[u8]) -> &Counter {
-        &self.rows[Crc32c::of(sort).0 as usize % STRIPES]
+    fn counter(&self, hash: Crc32c) -> &Counter {
+        &self.0[hash.0 as usize % STRIPES]
+    }
+
+    fn counters(&self, row: &RowKey) -> [&Counter; 2] {
+        [&row.sort, &row.routing].map(|key| self.counter(Crc32c::of(key)))
+    }
+
+    fn observe(&self, key: &[u8]) -> Observation<'_> {
+        let hash = Crc32c::of(key);
+        let counter = self.counter(hash);
+        counter.started.fetch_add(1, SeqCst);
+        counter.latest.store(hash.0, Relaxed);
+        Observation(counter)
     }
 
     /// Counts a request for one row. The rounds of `me` are exempt, because a node runs only one
     /// operation on a row at a time.
     pub(super) fn begin(&self, request: &ReplicaRequest, me: NodeId) -> Option<Observation<'_>> {
         match request {
-            ReplicaRequest::Read { row, .. } => Some(self.of_row(&row.sort).begin()),
+            ReplicaRequest::Read { row, .. } => Some(self.observe(&row.sort)),
             ReplicaRequest::Vote { row, ask: PaxosRequest::Prepare { ballot, .. }, .. } => {
-                (ballot.node != me).then(|| self.of_row(&row.sort).begin())
+                (ballot.node != me).then(|| self.observe(&row.sort))
             }
             _ => None,
         }
     }
 
-    pub(super) fn begin_scan(&self) -> Observation<'_> {
-        self.scans.begin()
+    pub(super) fn begin_scan(&self, scan: &ScanRequest) -> Vec<Observation<'_>> {
+        let slices = scan.slices.iter().filter(|_| scan.table.has_rounds());
+        slices.map(|slice| self.observe(&slice.routing)).collect()
     }
 
-    /// Returns a mark for the present moment and the row with the sort key `sort`.
-    pub(in crate::tables) fn mark(&self, sort: &[u8]) -> u64 {
-        self.of_row(sort).finished.load(SeqCst) + self.scans.finished.load(SeqCst)
+    /// Returns whether `row` is among the most recently observed rows.
+    pub(in crate::tables) fn is_recent(&self, row: &RowKey) -> bool {
+        let hash = Crc32c::of(&row.sort);
+        self.counter(hash).latest.load(Relaxed) == hash.0
     }
 
-    /// Returns whether a request for the row has been in progress at any time since `mark`.
-    pub(in crate::tables) fn any_since(&self, sort: &[u8], mark: u64) -> bool {
-        self.of_row(sort).started.load(SeqCst) + self.scans.started.load(SeqCst) != mark
+    /// Returns a mark for `row` and the present moment.
+    pub(in crate::tables) fn mark(&self, row: &RowKey) -> u64 {
+        self.counters(row).iter().map(|it| it.finished.load(SeqCst)).sum()
+    }
+
+    /// Returns whether a request for `row` has been in progress at any time since `mark`.
+    pub(in crate::tables) fn any_since(&self, row: &RowKey, mark: u64) -> bool {
+        let started: u64 = self.counters(row).iter().map(|it| it.started.load(SeqCst)).sum();
+        started != mark && !has_bug("observed-write-repeated")
     }
 }

@@ -288,7 +288,7 @@ impl QuorumCoordinator {
         }
         let busy = |error: ReplicationError| ReplicaReply::Busy { reason: error.to_string() };
         self.wait_until_scan_trusted(&scan).await.map_err(busy)?;
-        let _observation = scan.table.has_rounds().then(|| self.observers.begin_scan());
+        let _observations = self.observers.begin_scan(&scan);
         let scanned = self.replica.scan(locations, scan).await;
         scanned.map_err(|error| ReplicaReply::Damaged { reason: error.to_string() })
     }
