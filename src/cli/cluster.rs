@@ -120,11 +120,8 @@ pub(super) fn request_timeout(command: &ClusterCommand) -> Duration {
     Duration::from_secs(u64::from(*wait) + 30)
 }
 
-fn render_time_report(TimeReport { node, confirmed, .. }: &TimeReport) -> String {
-    match confirmed {
-        true => format!("The time of node {node} is confirmed, and automatic deletions run.\n"),
-        false => format!("Node {node} uses its clock. Deletions resume when a peer agrees.\n"),
-    }
+fn render_time_report(TimeReport { node, .. }: &TimeReport) -> String {
+    format!("The time of node {node} is confirmed, and automatic deletions run.\n")
 }
 
 fn render_init_report(report: &InitReport) -> String {

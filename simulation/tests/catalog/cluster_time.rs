@@ -13,7 +13,7 @@ use quorate_registry::{
     Versioning,
 };
 use quorate_simulation::clock::WallClock;
-use quorate_simulation::cluster::ClusterOptions;
+use quorate_simulation::cluster::{ClusterOptions, Speed, Volume};
 use quorate_simulation::world::World;
 
 use super::{TestCluster, put, with_cluster, with_options};
@@ -208,6 +208,45 @@ fn minority_keeps_the_agreed_time_and_cannot_change_it() {
 }
 
 #[test]
+fn hung_disk_does_not_stop_the_clock_readings() {
+    with_cluster(3, 11, |harness| async move {
+        harness.cluster.set_speed(World::node_id(3), Volume::Metadata, Speed::Hung);
+        harness.sleep(90).await;
+        assert_eq!(harness.time_fault(3), None);
+    });
+}
+
+#[test]
+fn operator_confirms_the_time_of_a_survivor() {
+    with_cluster(2, 12, |harness| async move {
+        harness.crash(2);
+        harness.sleep(40).await;
+        assert_eq!(harness.time_fault(1), Some(TimeFault::Unconfirmed));
+        harness.node(1).membership.accept_system_clock().await.unwrap();
+        harness.sleep(60).await;
+        assert_eq!(harness.time_fault(1), None);
+    });
+}
+
+#[test]
+fn increment_without_confirmed_time_does_not_join_an_expired_counter() {
+    with_cluster(3, 13, |harness| async move {
+        let (bucket, name) = (harness.guarded_bucket().await, key("lease"));
+        let increment = KvWrite::new(KvChange::Increment(1), Level::Strong);
+        let mut expiring = increment.clone();
+        expiring.ttl = Some(Duration::from_secs(1));
+        harness.node(1).catalog.kv().write(&bucket, &name, expiring).await.unwrap();
+        harness.sleep(2).await;
+        harness.reboot_with_jump(3, 0).await;
+        assert!(harness.time_fault(3).is_some());
+
+        let written = harness.node(3).catalog.kv().write(&bucket, &name, increment).await;
+
+        assert_eq!(harness.has_lease(1, &bucket).await.unwrap(), written.is_ok());
+    });
+}
+
+#[test]
 fn resumed_machine_does_not_shorten_retention() {
     with_cluster(3, 7, |harness| async move {
         let bucket = harness.guarded_bucket().await;
@@ -290,6 +329,8 @@ fn sole_node_pauses_deletions_after_a_jump() {
         harness.sleep(4).await;
         harness.reboot_with_jump(1, 0).await;
         assert!(matches!(harness.time_fault(1), Some(TimeFault::Jumped(_))));
+        let rejected = put(&harness.node(1), &bucket, "locked", 10).await.unwrap_err();
+        assert!(rejected.to_string().contains("CLOCK_SKEW"), "{rejected}");
         harness.jump(1, -2 * HOUR);
         harness.sleep(4).await;
         assert_eq!(harness.time_fault(1), None);

@@ -22,6 +22,4 @@ pub struct TimeReport {
     pub node: String,
     /// The node's cluster time, in milliseconds since the Unix epoch.
     pub now_unix_ms: u64,
-    /// Whether automatic deletions run. A node that has peers needs one of them to agree first.
-    pub confirmed: bool,
 }

@@ -211,12 +211,27 @@ impl KvStore<'_> {
         new: NewValue,
     ) -> Result<ServedRow, KvWriteError> {
         let now = self.coordinator.context().confirmed_time();
-        let update = move |row: Option<&RegisterRow>| evaluate((&write, &new), row, now.get());
+        let unconfirmed = (now == ConfirmedTime::EPOCH).then(|| self.coordinator.clone());
+        let update = move |row: Option<&RegisterRow>| {
+            let mut now = now;
+            // An update of a value that has in fact expired would vanish with that value.
+            if let Some(coordinator) = &unconfirmed {
+                let expiry = || row?.value.as_ref()?.expires();
+                now = coordinator.context().time_for_read(expiry).map_err(CatalogError::from)?;
+            }
+            evaluate((&write, &new), row, now.get())
+        };
         let (why, standing) =
             match self.change_register(name, &ChangeSource::Client, update).await? {
                 RoundResult::Written(written) => return Ok(written),
                 RoundResult::Refused(why, standing) => (why, standing),
             };
+        // The time may have been confirmed during the round.
+        let now = if now == ConfirmedTime::EPOCH {
+            self.coordinator.context().confirmed_time()
+        } else {
+            now
+        };
         if !has_expired(standing.as_ref(), now) {
             return Err(why);
         }

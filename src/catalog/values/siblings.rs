@@ -190,7 +190,9 @@ impl KvStore<'_> {
             }
             Ok((row, _, now)) => (row, now),
             // A write can succeed on fallback nodes, although a read needs a replica.
-            Err(CatalogError::Unavailable { .. }) if !needs_read => (None, self.expiry_time()),
+            Err(CatalogError::Unavailable { .. }) if !needs_read => {
+                (None, self.coordinator.context().agreed_time().map_err(CatalogError::from)?)
+            }
             Err(CatalogError::Unavailable { reason, .. }) => {
                 let outcome = Outcome::None;
                 return Err(CatalogError::Unavailable { outcome, reason }.into());

@@ -130,8 +130,10 @@ impl Catalog {
         let update = Arc::clone(update);
         let (rule, context) = (bucket.lock.unwrap_or_default(), self.coordinator.context());
         let now = match rule.default {
-            Some(_) => context.period_start().await?,
-            None => context.clock.wall(),
+            Some(_) if new.object.is_some() => {
+                context.period_start().await.and_then(|_| context.agreed_time())?
+            }
+            _ => context.clock.wall(),
         };
         let successor = move |current: Option<&ObjectRow>, inline: &Bytes| {
             let mut new = update(current, inline)?;

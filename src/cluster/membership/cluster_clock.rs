@@ -74,6 +74,8 @@ struct State {
     estimate: Estimate,
     confirmed_until: Option<Monotonic>,
     is_disputed: bool,
+    /// Whether an operator has vouched for the time, and no peer has responded since.
+    is_vouched: bool,
     /// The origin of the system clock in the last round.
     compared_system: i64,
     /// The start of the last round.
@@ -120,6 +122,7 @@ impl Snapshot {
             (Basis::Unknown, true) => Some(TimeFault::Jumped(seconds)),
             (Basis::Unknown, false) => Some(TimeFault::Unknown(seconds)),
             (_, true) => None,
+            _ if self.state.is_vouched => None,
             _ if is_disputed => Some(TimeFault::Disputed),
             _ => (confirmed_until < Some(self.now)).then_some(TimeFault::Unconfirmed),
         }
@@ -162,6 +165,7 @@ impl ClusterClock {
             estimate: Estimate::at_start(compared_system, stored, members),
             confirmed_until: None,
             is_disputed: false,
+            is_vouched: false,
             compared_system,
             compared_at: started,
         });
@@ -188,6 +192,20 @@ impl ClusterClock {
         let snapshot = self.snapshot();
         let fault = snapshot.fault().filter(|_| !is_planted(Mutation::BelieveOwnClock));
         fault.map_or_else(|| Ok(ConfirmedTime(snapshot.earliest())), Err)
+    }
+
+    /// Returns cluster time if it stems from an agreement, even one whose confirmation has lapsed.
+    ///
+    /// # Errors
+    /// Returns the fault if the time rests on the system clock alone, or is disputed.
+    pub fn agreed(&self) -> Result<UnixMillis, TimeFault> {
+        let snapshot = self.snapshot();
+        match (snapshot.fault(), snapshot.state.estimate.basis) {
+            (None, _) | (Some(TimeFault::Unconfirmed), Basis::Agreed) => {
+                Ok(snapshot.time_at(snapshot.origin()))
+            }
+            (Some(fault), _) => Err(fault),
+        }
     }
 
     /// Returns the earliest time that a majority may have, whether or not it is confirmed.
@@ -260,13 +278,14 @@ impl ClusterClock {
         (snapshot.time_at(snapshot.state.estimate.origin), snapshot.system_error())
     }
 
-    /// Takes the system clock as agreed time, because an operator vouches for it. A majority
-    /// overrules that time in the next round.
+    /// Takes the system clock as agreed time, because an operator vouches for it. That time
+    /// counts as confirmed until a peer responds.
     pub fn accept_system_clock(&self) {
         let system = self.snapshot().system;
         let mut state = self.state.write();
         state.estimate.set(system, Basis::Agreed);
         state.compared_system = system;
+        state.is_vouched = true;
     }
 
     /// Applies the readings of a round that began at `started`. `members` is `None` without a
@@ -300,7 +319,12 @@ impl ClusterClock {
         let (origin, is_disputed) = (state.estimate.origin, verdict == Verdict::Disputed);
         let step_ms = origin - shared.estimate.origin;
         let was_known = shared.estimate.basis != Basis::Unknown;
-        *shared = State { is_disputed, compared_system: system, compared_at: started, ..state };
+        state.is_vouched &= peers.is_empty();
+        // A round without readings neither ends a dispute nor rules out a suspension.
+        if !peers.is_empty() || state.estimate.is_sole || state.estimate.basis != Basis::Agreed {
+            state = State { is_disputed, compared_system: system, compared_at: started, ..state };
+        }
+        *shared = state;
         drop(shared);
         *self.peer_leads.write() =
             readings.iter().map(|(peer, it)| (*peer, it.effective() - origin)).collect();

@@ -6,9 +6,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 
-use quorate_base::env::{NextStep, Step, UnixMillis, Worker, blocking, deadline_in, log};
+use quorate_base::env::{
+    NextStep, Step, UnixMillis, Worker, blocking, deadline_in, log, timeout_at,
+};
 use quorate_base::types::NodeId;
 use quorate_store::StoreError;
 
@@ -29,20 +31,25 @@ const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const CLOCK_READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of rounds between updates of the liveness marker and the stored address book.
 const ROUNDS_PER_MARKER: u64 = 4;
+/// The time for which a round waits for its writes. A hung disk must not stop the clock readings.
+const WRITE_WAIT: Duration = Duration::from_secs(1);
+
+/// The writes of an earlier round that have not finished.
+type PendingWrites = Option<BoxFuture<'static, ()>>;
 
 impl Membership {
     /// Returns the worker, which runs until the membership service is dropped.
     pub fn worker(self: &Arc<Self>) -> Worker {
-        let step: Step<(Weak<Self>, u64)> = |(membership, round)| {
+        let step: Step<(Weak<Self>, u64, PendingWrites)> = |(membership, round, writes)| {
             async move {
                 let membership = membership.upgrade()?;
-                membership.round(*round).await;
+                membership.round(*round, writes).await;
                 *round += 1;
                 Some(membership.next_run())
             }
             .boxed()
         };
-        Worker::new("membership rounds", self.next_run(), (Arc::downgrade(self), 0), step)
+        Worker::new("membership rounds", self.next_run(), (Arc::downgrade(self), 0, None), step)
     }
 
     fn next_run(&self) -> NextStep {
@@ -50,7 +57,7 @@ impl Membership {
         NextStep::after(if is_confirmed { CHECK_INTERVAL } else { STARTUP_CHECK_INTERVAL })
     }
 
-    async fn round(&self, round: u64) {
+    async fn round(self: &Arc<Self>, round: u64, writes: &mut PendingWrites) {
         let me = self.identity().node;
         let peers = self.env.gossip.peers();
         self.log_foreign_nodes(&peers);
@@ -59,13 +66,20 @@ impl Membership {
         // Check the peers' records of this node first, because publishing a new marker would change
         // those records.
         join_all(up.map(|peer| self.read_clock(me, peer))).await;
-        self.agree_on_time(started).await;
+        self.agree_on_time(started);
         let is_newly_confirmed = self.confirm_data_directory().await;
         self.state.book.note(me, &peers);
-        if (is_newly_confirmed || round.is_multiple_of(ROUNDS_PER_MARKER))
-            && let Err(error) = self.save_and_publish_marker().await
-        {
-            log::warn!(%error, "failed to store the address book or the liveness marker");
+        let is_marker_due = is_newly_confirmed || round.is_multiple_of(ROUNDS_PER_MARKER);
+        let (membership, clock) = (Arc::clone(self), &*self.env.clock);
+        let store = async move {
+            membership.checkpoint_time().await;
+            if is_marker_due && let Err(error) = membership.save_and_publish_marker().await {
+                log::warn!(%error, "failed to store the address book or the liveness marker");
+            }
+        };
+        let pending = writes.get_or_insert_with(|| store.boxed());
+        if timeout_at(clock, deadline_in(clock, WRITE_WAIT), pending).await.is_some() {
+            *writes = None;
         }
     }
 

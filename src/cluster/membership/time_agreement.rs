@@ -6,7 +6,7 @@
 //!
 //! # Invariants
 //! 1. Once a node with peers has agreed time, only a majority or an operator changes that time.
-//! 2. A node with peers never confirms its time alone.
+//! 2. A node with peers never confirms its time without a peer or an operator.
 //! 3. A node trusts its system clock alone only if that clock plausibly continues the last known
 //!    time.
 

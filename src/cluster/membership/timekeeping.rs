@@ -120,7 +120,7 @@ impl Membership {
     }
 
     /// Updates the time from the readings of the round that began at `started`.
-    pub(super) async fn agree_on_time(&self, started: Monotonic) {
+    pub(super) fn agree_on_time(&self, started: Monotonic) {
         let Some(keeper) = self.timekeeper.get() else { return };
         let (layout, me) = (self.holder.current(), self.identity().node);
         let mut readings = std::mem::take(&mut *keeper.readings.lock());
@@ -129,13 +129,12 @@ impl Membership {
         let members = layout.map(|it| it.members().len() + usize::from(it.member(me).is_none()));
         keeper.clock.apply_round(started, &readings, members);
         self.report_time(keeper);
-        if members.is_some() {
-            self.checkpoint_time(keeper).await;
-        }
     }
 
     /// Stores the time if it has advanced, or if the system clock has jumped.
-    async fn checkpoint_time(&self, keeper: &Timekeeper) {
+    pub(super) async fn checkpoint_time(&self) {
+        let keeper = self.timekeeper.get().filter(|_| self.holder.current().is_some());
+        let Some(keeper) = keeper else { return };
         let (time, error) = keeper.clock.checkpoint();
         let stored = *keeper.stored.lock();
         let durability = match stored {

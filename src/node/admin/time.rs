@@ -22,8 +22,7 @@ impl Node {
             })?;
             log::info!(%fault, "accepted the system clock at an operator's request");
         }
-        let (node, confirmed) = (self.settings.name.clone(), clock.confirmed().is_ok());
-        Ok(TimeReport { node, now_unix_ms: clock.wall().0, confirmed })
+        Ok(TimeReport { node: self.settings.name.clone(), now_unix_ms: clock.wall().0 })
     }
 
     fn check_time_request(&self, request: ConfirmTimeRequest, fault: TimeFault) -> ApiResult<()> {

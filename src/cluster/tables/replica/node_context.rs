@@ -29,9 +29,7 @@ const TIME_CHECK_TIMEOUT: Duration = Duration::from_secs(6);
 const TIME_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 fn time_error(fault: TimeFault) -> ReplicationError {
-    ReplicationError::ClockSkew(format!(
-        "this node {fault}; use another node, or run 'quorate status' for the remedy"
-    ))
+    ReplicationError::ClockSkew(format!("this node {fault}; run 'quorate status' for the remedy"))
 }
 
 /// This node's identity and injected dependencies, shared by all coordinating components.
@@ -200,6 +198,15 @@ impl NodeContext {
     #[doc(hidden)]
     pub fn confirmed_time(&self) -> ConfirmedTime {
         self.time.confirmed().unwrap_or(ConfirmedTime::EPOCH)
+    }
+
+    /// Returns cluster time for a decision that cannot be corrected later.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::ClockSkew`] if the time was never agreed, or is disputed.
+    #[doc(hidden)]
+    pub fn agreed_time(&self) -> Result<UnixMillis, ReplicationError> {
+        self.time.agreed().map_err(time_error)
     }
 
     /// Returns the time by which a read judges values whose first expiry time is `expiry`.
