@@ -7,14 +7,19 @@ use anyhow::{Context, bail, ensure};
 use futures_util::future::{join, join_all};
 use http::{Method, StatusCode};
 
+use quorate_base::env::deadline_in;
 use quorate_base::types::{Key, NodeId};
+use quorate_cluster::membership::find_original;
 use quorate_network::client::s3::S3Request;
 
 use super::requests::{STRONG, require};
 use super::status::RECOVERY_TIMEOUT;
 use super::{GrayFailure, GrayRound};
+use crate::clock::SimClock;
 use crate::faults::pick;
 use crate::scenario::sites::features::Feature;
+use crate::tasks::SimTasks;
+use crate::world::World;
 
 const REPLICAS: usize = 3;
 /// The time within which a started node must have told its peers about its damage.
@@ -154,6 +159,34 @@ impl GrayRound<'_> {
             ensure!(require("a GET", read)?.body == "first", "I2: {key} has another owner");
         }
         Ok(())
+    }
+
+    /// Searches for the victim from a new machine, as its clone does under a temporary node ID.
+    pub(super) async fn start_clone(&self) -> anyhow::Result<()> {
+        let (world, clone) = (self.cluster.world(), World::node_id(u8::MAX));
+        let (network, members) = (world.network(), self.cluster.members());
+        let mut peers = network.addresses();
+        peers.retain(|it| members.contains(&it.0));
+        let original = *peers.iter().find(|it| it.0 == self.victim).context("no such machine")?;
+        let clock = SimClock::boot(world.wall(self.victim).context("no such machine")?);
+        network.place(clone, ([10, 0, 1, 1], original.1.port()).into());
+        let transport = network.boot(clone, &clock, &SimTasks::new(self.seed, Duration::ZERO));
+        let unreachable = pick(self.seed.of("unreachable"), &[self.victim, self.healthy[0]]);
+        network.cut(clone, unreachable);
+        // The original must keep serving its clients.
+        self.run.ledger.borrow_mut().faulty = None;
+        self.under_load(async {
+            let (peers, deadline) = (
+                peers.iter().map(|it| it.1).collect(),
+                deadline_in(&clock, Duration::from_secs(2)),
+            );
+            let found = find_original(&*transport, original, peers, deadline).await;
+            network.heal(clone, unreachable);
+            network.stop(clone);
+            ensure!(found == Some(original.1), "I17: a clone would start beside its original");
+            Ok(())
+        })
+        .await
     }
 
     /// Waits until the victim demands a rebuild, and follows its instructions.

@@ -38,6 +38,8 @@ pub(super) enum GrayFailure {
     ClockInIsolation,
     /// The whole machine returns to a snapshot.
     Rollback,
+    /// A copy of the machine runs the startup check that must find its original.
+    Clone,
     /// One data disk returns to a snapshot.
     StaleDisk,
     MissingFile,
@@ -63,6 +65,7 @@ impl GrayFailure {
             Self::ClockAtBoot,
             Self::ClockInIsolation,
             Self::Rollback,
+            Self::Clone,
             Self::StaleDisk,
             Self::MissingFile,
             Self::TruncatedFile,
@@ -141,6 +144,7 @@ impl GrayRound<'_> {
             GrayFailure::ClockStep | GrayFailure::ClockAtBoot | GrayFailure::ClockInIsolation => {
                 self.falsify_clock(failure).boxed_local()
             }
+            GrayFailure::Clone => self.start_clone().boxed_local(),
             GrayFailure::Rollback => self.roll_back().boxed_local(),
             GrayFailure::StaleDisk | GrayFailure::MissingFile | GrayFailure::TruncatedFile => {
                 self.damage_files(failure).boxed_local()
