@@ -133,7 +133,12 @@ impl Topology {
             // Every plan spreads the voters, so this plan needs no other change.
             let mut next = layout.successor();
             next.course.word = self.layout_nonce();
-            self.start_plan(&layout, &mut next, layout.splits().clone(), VOTER_PLAN_DESCRIPTION)?;
+            self.start_own_plan(
+                &layout,
+                &mut next,
+                layout.splits().clone(),
+                VOTER_PLAN_DESCRIPTION,
+            )?;
             Box::pin(self.propose_layout(&layout, next)).await?;
             state.voters_planned = Some(now);
             return Ok(());
@@ -147,7 +152,7 @@ impl Topology {
         next.course.word = self.layout_nonce();
         next.course.splits.needs_placement = placed.needs_placement;
         if !placed.ranges().eq(layout.splits().ranges()) {
-            self.start_plan(&layout, &mut next, placed, RANGE_PLAN_DESCRIPTION)?;
+            self.start_own_plan(&layout, &mut next, placed, RANGE_PLAN_DESCRIPTION)?;
             probe::sometimes("a plan places ranges");
         } else if placed.needs_placement {
             return Ok(());
@@ -229,7 +234,7 @@ impl Topology {
     }
 
     /// Makes `placed` the target of `next`, which is the successor of `layout`.
-    fn start_plan(
+    fn start_own_plan(
         &self,
         layout: &Layout,
         next: &mut LayoutDraft,
