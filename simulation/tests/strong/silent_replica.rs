@@ -115,7 +115,7 @@ fn competing_creates_have_one_winner_and_no_error() {
             harness.sleep(5).await;
             fault(&harness);
             for race in 0..60 {
-                let create = async |via, delay| {
+                let create = async |via: u8, delay: u64| {
                     pause(&harness, 200 + delay).await;
                     Box::pin(harness.put(via, &race.to_string(), "text", WriteCondition::Absent))
                         .await
