@@ -264,7 +264,8 @@ fn lossy_or_slow_links_of_one_node_form_one_finding() {
             let summary = harness.expect_after(70, &[code]).await;
             assert!(summary.contains(&harness.name(6)) && summary.contains("2 more"), "{summary}");
             set_quality(usual);
-            harness.expect_after(40, &[]).await;
+            // An idle link needs about a minute to carry enough packets for the verdict.
+            harness.expect_after(70, &[]).await;
         }
     });
 }
