@@ -105,7 +105,8 @@ def test_future_date_of_an_earlier_release_ends_with_the_next_write(new_cluster)
     where = {"Bucket": "dated", "Key": "k"}
     first.s3().create_bucket(Bucket="dated")
     restart_with_clock(wrong, DECADE)
-    await_findings(wrong, "CLOCK_SKEW", 1)
+    # The earlier release accepts signatures only after it has read the clocks of both peers.
+    until(lambda: "node n3" in str(findings(wrong, "CLOCK_SKEW")), 60, lambda: "n3 has not noticed its clock")
     wrong.s3().put_object(**where, Body=b"old")
     future = first.s3().head_object(**where)["LastModified"]
     assert not is_recent(future)
