@@ -53,7 +53,7 @@ impl Membership {
     }
 
     fn next_run(&self) -> NextStep {
-        let is_confirmed = *self.confirmed.borrow();
+        let is_confirmed = *self.confirmed.borrow() && !self.awaits_first_time();
         NextStep::after(if is_confirmed { CHECK_INTERVAL } else { STARTUP_CHECK_INTERVAL })
     }
 

@@ -97,6 +97,11 @@ impl Membership {
         self.store_time(keeper, Durability::Synced).await
     }
 
+    /// Returns whether this node has just started, and its time is not confirmed yet.
+    pub(super) fn awaits_first_time(&self) -> bool {
+        self.timekeeper.get().is_some_and(|keeper| keeper.clock.is_starting())
+    }
+
     /// Returns this node's system time, and its agreed time if it has one.
     pub(super) fn time_vote(&self) -> (UnixMillis, Option<UnixMillis>) {
         self.timekeeper.get().map_or_else(|| (self.env.clock.wall(), None), |it| it.clock.vote())

@@ -413,12 +413,13 @@ impl FrameMetadata for NodeContext {
     }
 
     fn incoming(&self, peer: NodeId, _layout_version: u64, hybrid_time: u64) {
-        let wall = match is_planted(Mutation::FollowAnyClock) {
-            true => u64::MAX,
-            false => self.clock.wall().0,
-        };
+        let now = self.clock.wall().0;
+        let wall = if is_planted(Mutation::FollowAnyClock) { u64::MAX } else { now };
+        // The response of an idle node must carry the current time, by which a resumed peer notices
+        // its suspension.
+        let latest = HybridTime(hybrid_time).max(HybridTime::from_millis(now));
         self.peer_time.store(hybrid_time, Ordering::Relaxed);
-        let observed = self.hybrid.lock().observe(wall, HybridTime(hybrid_time));
+        let observed = self.hybrid.lock().observe(wall, latest);
         if let Err(error) = observed {
             self.time.note_future_timestamp(peer);
             log::debug!(%peer, %error, "ignored a peer's clock");
