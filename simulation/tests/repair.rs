@@ -1240,6 +1240,10 @@ fn slowest_clock_bounds_the_fence() {
         harness.inventory(OperatorCommand::Resume).await;
 
         for _ in 0..300 {
+            // These nodes keep using their system clocks, as an earlier release does.
+            for node in [fastest, others[0]].map(|node| harness.cluster.node(node).unwrap()) {
+                node.coordinator.context().time().accept_system_clock();
+            }
             let latest = (0..PARTITIONS).flat_map(|number| harness.fences(Partition(number))).max();
             assert!(latest <= Some(correct.now().0), "a fence is in the future");
             harness.cluster.world().time().sleep(Duration::from_millis(200)).await;
