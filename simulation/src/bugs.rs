@@ -157,8 +157,8 @@ pub const NAMED: &[Bug] = &[
     ),
     test(
         ("own-vote-not-witnessed", "No peer learns of a coordinator's own vote."),
-        ("strong", "rollbacks::loss_of_one_acknowledged_write_is_detected"),
-        "the rollback went unnoticed",
+        ("strong", "rollbacks::rolled_back_node_does_not_count_in_a_strict_read"),
+        "I9: the key is absent",
     ),
     test(
         ("witness-forgets-at-restart", "A witness does not load its peers' commits."),

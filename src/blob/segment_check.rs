@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, timeout_at};
+use quorate_base::env::{Clock, Monotonic, NextStep, Step, Worker, deadline_in, timeout_at};
 use quorate_base::types::{DiskId, ExtentId};
 use quorate_cluster::tables::ReplicationError;
 use quorate_store::{SegmentLog, StoreError, SuspectSegments};
@@ -29,6 +29,8 @@ use super::registrar::ExtentRegistrar;
 const STEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of files of a disk that one check measures.
 const MEASURED_FILES: usize = 16;
+/// The time after which a check measures no further file, which spares a slow or busy disk.
+const CHECK_TIME_MAX: Duration = Duration::from_millis(200);
 /// The pause between two checks of a disk, once all its files have been measured after startup.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// The pause that each file adds, because such a check lists the whole directory.
@@ -63,10 +65,10 @@ impl SegmentCheck {
     }
 
     async fn step(&mut self) -> NextStep {
-        let mut checked = Ok(());
+        let (clock, mut checked) = (self.context.clock(), Ok(()));
         for log in self.context.segments.logs() {
             let cursor = self.cursors.entry(log.disk()).or_default();
-            let check = cursor.check(&log, self.context.clock().monotonic());
+            let check = cursor.check(&log, &*clock);
             checked = checked.and(while_online(&self.context, &log, check).await.unwrap_or(Ok(())));
         }
         let result = self.queue_damaged_extents().await.and(checked.map_err(Into::into));
@@ -120,7 +122,8 @@ impl SegmentCheck {
 }
 
 impl FileCursor {
-    async fn check(&mut self, log: &SegmentLog, now: Monotonic) -> Result<(), StoreError> {
+    async fn check(&mut self, log: &SegmentLog, clock: &dyn Clock) -> Result<(), StoreError> {
+        let now = clock.monotonic();
         if self.due.is_some_and(|due| now < due) {
             return Ok(());
         }
@@ -128,14 +131,17 @@ impl FileCursor {
         if self.remaining.is_empty() {
             self.remaining.clone_from(&all);
         }
-        let mut files =
-            self.remaining.split_off(self.remaining.len().saturating_sub(MEASURED_FILES));
+        for _ in 0..MEASURED_FILES {
+            let has_time = clock.monotonic().since(now) < CHECK_TIME_MAX;
+            let Some(number) = self.remaining.pop_if(|_| has_time) else { break };
+            log.check_files(vec![number]).await?;
+        }
         if self.due.is_some() || self.remaining.is_empty() {
             let pause = PAUSE_PER_FILE * u32::try_from(all.len()).unwrap_or(u32::MAX);
             self.due = Some(now + CHECK_INTERVAL_MIN + pause);
-            files.extend(log.unlisted_segments().await?);
+            log.check_files(log.unlisted_segments().await?).await?;
         }
-        log.check_files(files).await
+        Ok(())
     }
 }
 

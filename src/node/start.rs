@@ -484,6 +484,9 @@ impl Node {
         if let Err(error) = self.coordinator.replica().flush().await {
             log::error!(%error, "failed to flush pending commits during shutdown");
         }
+        if let Err(error) = self.coordinator.replica().store_damage().await {
+            log::error!(%error, "failed to store the list of corrupt rows during shutdown");
+        }
         self.membership.flush_witness().await;
         if let Err(error) = self.blobs.segments().checkpoint().await {
             log::error!(%error, "failed to checkpoint the segments during shutdown");

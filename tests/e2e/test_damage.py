@@ -109,11 +109,11 @@ def test_a_corrupt_metadata_block_is_reported_across_a_restart(three):
     assert "node n3" in finding(first, "DATA_DAMAGED")["summary"]
 
     third.stop()
-    third.config.write_text(plain)
+    third.config.write_text(f'{plain}\n[store]\nscrub_interval = "0s"\n')
     third.start("ready")
 
     until(lambda: "BYTES_MISSING" in obstacles(first), 30, third.tail)
-    assert third.metric("quorate_damage_pending") > 0
+    until(lambda: third.metric("quorate_damage_pending") > 0, 30, third.tail)
     assert third.s3().get_object(Bucket=BUCKET, Key="inline")["Body"].read() == body
 
 

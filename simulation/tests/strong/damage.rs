@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use quorate_catalog::WriteCondition;
 use quorate_cluster::tables::{Level, ReadDetail, RowKey, TableId};
 use quorate_simulation::cluster::{ClusterOptions, Volume};
@@ -154,9 +155,11 @@ fn corrupt_rows_are_reported_and_repaired_after_a_restart() {
     for count in [1, 4200] {
         with_options(without_scrubber(0), 4, Level::Strong, |harness| async move {
             harness.sleep(5).await;
-            for number in 0..count {
-                harness.put(1, &number.to_string(), "v", WriteCondition::Always).await.unwrap();
-            }
+            let writer = &*harness;
+            let put = |number: usize| async move {
+                writer.put(1, &number.to_string(), "v", WriteCondition::Always).await.unwrap();
+            };
+            stream::iter(0..count).for_each_concurrent(32, put).await;
             await_approval(&harness, 1).await;
             harness.sleep(2).await;
             [1, 2].into_iter().for_each(|number| harness.cluster.crash(id(number)));

@@ -168,6 +168,9 @@ impl Witness {
 
     /// Records a vote or write for this node as the coordinator, which no message acknowledges.
     pub(crate) fn note_own_vote(&self) {
+        if has_bug("own-vote-not-witnessed") {
+            return;
+        }
         let number = self.history.latest().number;
         let mut state = self.state.lock();
         state.voted = state.voted.max(number);

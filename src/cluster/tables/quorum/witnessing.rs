@@ -51,7 +51,6 @@ impl QuorumCoordinator {
     pub(super) fn witness_own_reply(&self, reply: &ReplicaReply) {
         if let (ReplicaReply::Voted { .. } | ReplicaReply::Written { .. }, Some(witness)) =
             (reply, self.witness())
-            && !has_bug("own-vote-not-witnessed")
         {
             witness.note_own_vote();
         }

@@ -41,8 +41,8 @@ pub(in crate::tables) struct RowDamage {
     pub(in crate::tables) rows: RepairQueue<Partition>,
     /// The failed reads of corrupt blocks, whose rows may belong to any partition.
     reads: Mutex<BTreeSet<CorruptRead>>,
-    /// The value under [`KEY`].
-    stored: Mutex<Option<Bytes>>,
+    /// The value under [`KEY`]. The lock serializes its writers.
+    stored: tokio::sync::Mutex<Option<Bytes>>,
 }
 
 impl RowDamage {
@@ -61,8 +61,7 @@ impl RowDamage {
             Some(Err(error)) => log::warn!(%error, "ignored an unreadable list of corrupt rows"),
             _ => {}
         }
-        *damage.stored.lock() = value;
-        damage
+        Self { stored: value.into(), ..damage }
     }
 }
 
@@ -117,8 +116,13 @@ impl Replica {
         }
     }
 
-    /// Stores the known damage if it has changed. Only the repair worker calls this.
-    pub(in crate::tables) async fn store_damage(&self) -> Result<(), ReplicationError> {
+    /// Stores the known damage if it has changed.
+    ///
+    /// # Errors
+    /// Returns an error if the commit fails. The next call retries it.
+    #[doc(hidden)]
+    pub async fn store_damage(&self) -> Result<(), ReplicationError> {
+        let mut stored = self.damage.stored.lock().await;
         let rows = self.damage.rows.all();
         let damage = StoredDamage {
             rows: rows.iter().map(|(row, partition)| (WireRowKey::of(row), *partition)).collect(),
@@ -128,7 +132,7 @@ impl Replica {
         let exists = !rows.is_empty() || damage.dropped > 0 || !damage.reads.is_empty();
         let value = exists.then(|| encode_format(&damage).map(Bytes::from)).transpose();
         let value = value.map_err(|error| ReplicationError::Damaged(error.to_string()))?;
-        if *self.damage.stored.lock() == value {
+        if *stored == value {
             return Ok(());
         }
         let mut batch = Batch::new();
@@ -137,7 +141,7 @@ impl Replica {
             None => batch.delete(Family::Local, KEY),
         }
         self.rows.commit(batch).await?;
-        *self.damage.stored.lock() = value;
+        *stored = value;
         Ok(())
     }
 }

@@ -34,8 +34,11 @@ impl Node {
     pub(crate) fn damage_publisher(self: &Arc<Self>) -> Worker {
         let step: Step<(Weak<Self>, String)> = |(node, published)| {
             async move {
-                node.upgrade()?.publish_damage(published);
-                Some(NextStep::after(PUBLISH_INTERVAL))
+                let node = node.upgrade()?;
+                // Damage that an operator has seen must not vanish in a restart.
+                let stored = node.coordinator.replica().store_damage().await;
+                node.publish_damage(published);
+                Some(NextStep::after(PUBLISH_INTERVAL).with_error_of(&stored))
             }
             .boxed()
         };
