@@ -70,7 +70,7 @@ attempt_together \
     strong-key-types:clock-step+clock-at-boot+clock-in-isolation \
     creators:stale-disk+missing-segments+truncated-segments+full-stderr+clone+rollback \
     list:hung-data-disk+hung-metadata-disk+slow-disk \
-    register:zone-loss+blocked-tcp+partial-partition+slow-link
+    register:blocked-tcp+partial-partition+zone-loss+slow-link
 
 printf '\n%d held, %d broke, %d were skipped\n' ${#held[@]} ${#broke[@]} ${#skipped[@]}
 for one in "${broke[@]}"; do printf 'BROKE: %s\n' "$one"; done

@@ -167,7 +167,7 @@ pub fn check(entries: &[Entry], requirements: &Requirements) -> anyhow::Result<V
     if lists {
         verdicts.push(listing::check(entries, stale)?);
     }
-    verdicts.extend(gateways::check(entries)?);
+    verdicts.extend(gateways::check(entries, requirements.promise)?);
     verdicts.push(progress::check(entries, requirements.progress_within)?);
     Ok(verdicts)
 }

@@ -34,6 +34,9 @@ const TOLERANCE_MS: u64 = 300_000;
 /// Duration of the isolation. It exceeds the 30 s for which a reading of a peer's clock is valid.
 const ISOLATION: Duration = Duration::from_secs(35);
 
+/// The period after the isolation in which leases are read in quick succession.
+const RECONNECTION: Duration = Duration::from_secs(3);
+
 impl Trial<'_> {
     pub(super) async fn step_clock(&self) -> anyhow::Result<u64> {
         let leases = self.take_leases().await?;
@@ -68,6 +71,15 @@ impl Trial<'_> {
         self.require(self.check_reported(self.victim, &["NODE_DOWN"]).await);
         switch.heal();
         ensure!(switch.figures_of(&links).since(before).cut > 0, "the node was not isolated");
+        // The first reads must arrive before the node has compared its clock with those of its peers.
+        let client = self.testbed.skewed_client(offset_ms)?;
+        let deadline = self.clock.monotonic() + RECONNECTION;
+        let mut read = Ok(0);
+        while matches!(read, Ok(0)) && self.clock.monotonic() < deadline {
+            read = self.check_leases(&client, self.victim, &leases).await;
+            self.clock.sleep(RECONNECTION / 100).await;
+        }
+        self.require(read.map(drop));
         let confirmed = self.check_wrong_clock(&leases, offset_ms).await?;
         self.correct_clock(&leases).await?;
         Ok(confirmed)

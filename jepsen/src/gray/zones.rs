@@ -1,6 +1,7 @@
 //! The loss of the largest of three unequal zones, which holds at least half of the nodes.
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, Error, ensure};
+use quorate_topology::LayoutInfo;
 
 use super::Trial;
 use super::probes::served;
@@ -21,6 +22,7 @@ pub(super) const fn zone_of(node: usize, nodes: usize) -> &'static str {
 
 impl Trial<'_> {
     pub(super) async fn lose_zone(&mut self) -> anyhow::Result<u64> {
+        self.require(self.eventually(async || self.check_voters_spread().await).await);
         let lost: Vec<usize> = (1..self.peer()).collect();
         let members = self.status(self.observer()).await?.nodes;
         let in_zone = members.iter().filter(|node| node.zone.to_string() == LARGEST).count();
@@ -37,5 +39,18 @@ impl Trial<'_> {
         }
         self.testbed.heal().await?;
         Ok(killed as u64)
+    }
+
+    /// Checks that the cluster claims to survive a zone. A new cluster spreads its voters in a plan.
+    async fn check_voters_spread(&self) -> anyhow::Result<()> {
+        for node in self.gateways() {
+            let findings = self.status(node).await?.health.findings;
+            let warning = findings.iter().find(|finding| finding.code == "VOTERS_ZONE_UNSAFE");
+            ensure!(warning.is_none(), "n{node} still reports {warning:?}");
+            let layout =
+                self.admin.order::<LayoutInfo>(self.location(node).admin, "/v1/layout", None);
+            ensure!(!layout.await.map_err(Error::msg)?.is_moving, "a plan is still running");
+        }
+        Ok(())
     }
 }
