@@ -178,7 +178,7 @@ impl Run {
         self.disturb_targets(seed);
         let losses = pick(seed.of("losses"), &[0, 0, 30]);
         self.deployment.internet.lose_responses(losses);
-        let is_calm = losses == 0 && plan.faults.is_empty();
+        let is_calm = losses == 0 && plan.faults.is_empty() && plan.spares == 0;
         self.ledger.borrow_mut().has_random_faults = !is_calm;
         self.ledger.borrow_mut().calm_since = is_calm.then_some(started);
         let faults =

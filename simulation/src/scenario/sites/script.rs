@@ -59,9 +59,10 @@ pub(super) fn site_sizes(seed: Seed, plan: &Plan) -> Vec<u8> {
 
 pub(super) fn rounds(seed: Seed, plan: &Plan, span: Duration) -> Vec<Round> {
     let (sizes, count) = (site_sizes(seed, plan), (span.as_secs() * 1_000).div_ceil(ROUND_MILLIS));
-    // A site whose members change may become too small to tolerate a failure.
+    // A site whose members change may become too small to tolerate a failure, and the other
+    // sites forward requests to its spare machine.
     let redundant: Vec<usize> =
-        (usize::from(plan.spares)..sizes.len()).filter(|site| sizes[*site] >= 3).collect();
+        (0..sizes.len()).filter(|site| plan.spares == 0 && sizes[*site] >= 3).collect();
     let draw = |round| {
         let seed = seed.of("round").with(round);
         if !redundant.is_empty() && seed.of("gray").happens(600) {

@@ -27,6 +27,8 @@ use crate::sites::Site;
 
 /// The throughput of a slow link in bytes per second, which is 5 Mbit/s.
 const SLOW_LINK_RATE: u64 = 625_000;
+/// The additional time for an erasure-coded write that gives up one of its nodes.
+const REWRITE_ALLOWANCE: Duration = Duration::from_secs(1);
 /// The least duration of a failure, in seconds. Connections time out within it.
 const FAILURE_SECONDS: u64 = 8;
 
@@ -219,7 +221,10 @@ impl GrayRound<'_> {
         let usual = self.put_large_object().await?;
         self.cluster.world().limit_bandwidth(self.victim, Some(SLOW_LINK_RATE));
         self.under_load(async {
-            requests::check_pace("a PUT", usual, self.put_large_object().await?)
+            // The first write discovers the slow node, and must then replace its fragments by replicas.
+            let rewrite = self.run.plan.code.map_or(Duration::ZERO, |_| REWRITE_ALLOWANCE);
+            requests::check_pace("the first PUT", usual + rewrite, self.put_large_object().await?)?;
+            requests::check_pace("a later PUT", usual, self.put_large_object().await?)
         })
         .await
     }
