@@ -200,7 +200,7 @@ impl ExtentWrite {
         let piece = Piece::Chunk { number, crc, payload: chunk };
         self.send_all(&|_| Some(piece.clone())).await?;
         match &mut self.replay {
-            // One queue slot is reserved for the seal.
+            // One queue slot is left for the piece on which a lane fails.
             Some(replay) if replay.len() + 1 < LANE_CHUNKS => replay.push(piece),
             replay => *replay = None,
         }
@@ -263,7 +263,7 @@ impl ExtentWrite {
                 healthy.push(lane);
                 continue;
             };
-            let queued = match lane.queue.try_send(piece) {
+            let queued = match lane.try_send(piece) {
                 Ok(()) => true,
                 Err(mpsc::error::TrySendError::Closed(_)) => false,
                 Err(mpsc::error::TrySendError::Full(piece)) => {
@@ -305,7 +305,7 @@ impl ExtentWrite {
     /// Returns the delay that a lane may cause before the write continues with `others` lanes.
     fn grace(&self, others: usize) -> Duration {
         let factor = if others < self.counts.wanted { REWRITE_GRACE_FACTOR } else { 1 };
-        let timeout = self.context.coordinator.write_timeout(&self.plan.owners);
+        let timeout = self.context.coordinator.transfer_timeout(&self.plan.owners);
         GRACE_MAX.min(timeout * GRACE_TIMEOUTS * factor)
     }
 

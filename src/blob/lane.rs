@@ -101,6 +101,8 @@ pub(super) struct Lane {
     pub(super) queue: mpsc::Sender<Piece>,
     pub(super) outcome: oneshot::Receiver<Result<(), LaneError>>,
     pub(super) delay: LaneDelay,
+    /// The place of the seal in the queue, so that a full lane never delays the other seals.
+    seal_slot: Option<mpsc::OwnedPermit<Piece>>,
 }
 
 type OutcomeSender = oneshot::Sender<Result<(), LaneError>>;
@@ -115,7 +117,8 @@ impl Lane {
         fragment: u8,
     ) -> Self {
         let depth = if fragment == 0 { LANE_CHUNKS } else { FRAGMENT_CHUNKS };
-        let (queue, pieces) = mpsc::channel(depth);
+        let (queue, pieces) = mpsc::channel(depth + 1);
+        let seal_slot = queue.clone().try_reserve_owned().ok();
         let (mut outcome_sender, outcome) = oneshot::channel();
         let task_context = Arc::clone(context);
         let task = async move {
@@ -130,12 +133,23 @@ impl Lane {
         };
         context.coordinator.context().tasks.spawn_bulk("extent lane", task.boxed()).detach();
         let delay = LaneDelay::new(context.clock().monotonic());
-        Self { node, hinted_for, fragment, queue, outcome, delay }
+        Self { node, hinted_for, fragment, queue, outcome, delay, seal_slot }
+    }
+
+    /// Queues a piece if the lane is open and has capacity, which it always has for the seal.
+    pub(super) fn try_send(
+        &mut self,
+        piece: Piece,
+    ) -> Result<(), mpsc::error::TrySendError<Piece>> {
+        if matches!(piece, Piece::Seal { .. }) {
+            self.seal_slot = None;
+        }
+        self.queue.try_send(piece)
     }
 
     /// Returns the number of pieces that the lane's task has not taken yet.
     pub(super) fn queued(&self) -> usize {
-        self.queue.max_capacity() - self.queue.capacity()
+        self.queue.max_capacity() - self.queue.capacity() - usize::from(self.seal_slot.is_some())
     }
 
     /// Returns the replica that this lane writes to or substitutes for.

@@ -164,11 +164,7 @@ impl QuorumCoordinator {
 
     /// Returns the time within which the fastest majority of `replicas` normally responds. Replicas
     /// without an estimate count as fast, so that a hedge eventually measures them.
-    pub(in crate::tables) fn timeout_for(
-        &self,
-        kind: RequestKind,
-        replicas: &[NodeId],
-    ) -> Duration {
+    fn measured_timeout(&self, kind: RequestKind, replicas: &[NodeId]) -> Option<Duration> {
         let now = self.context.clock.monotonic();
         let mut timeouts: Vec<Option<Duration>> = {
             let nodes = self.response_times.0.lock();
@@ -176,20 +172,30 @@ impl QuorumCoordinator {
         };
         timeouts.sort_unstable();
         let measured = timeouts.into_iter().skip(majority(replicas.len()) - 1).flatten().next();
-        let initial = match kind {
+        let measured = measured.filter(|_| !has_bug("timeouts-ignore-round-trips"))?;
+        Some(measured.min(self.timeouts.answer / TIMEOUT_MAX_DIVISOR))
+    }
+
+    /// Returns the measured timeout, or the configured one until there is a measurement.
+    pub(super) fn timeout_for(&self, kind: RequestKind, replicas: &[NodeId]) -> Duration {
+        self.measured_timeout(kind, replicas).unwrap_or(match kind {
             RequestKind::Read => self.timeouts.hedge,
             RequestKind::Scan => self.timeouts.hedge * SCAN_HEDGE_FACTOR,
             RequestKind::Write => self.timeouts.silent,
-        };
-        let measured = measured.filter(|_| !has_bug("timeouts-ignore-round-trips"));
-        measured.map_or(initial, |it| it.min(self.timeouts.answer / TIMEOUT_MAX_DIVISOR))
+        })
     }
 
     /// Returns the time within which a majority of `replicas` normally makes a row durable.
+    pub(in crate::tables) fn write_timeout(&self, replicas: &[NodeId]) -> Duration {
+        self.timeout_for(RequestKind::Write, replicas)
+    }
+
+    /// Returns the normal length of a pause in a transfer to `replicas`. A gateway without a
+    /// measurement has been idle, so it expects no queues.
     #[doc(hidden)]
     #[must_use]
-    pub fn write_timeout(&self, replicas: &[NodeId]) -> Duration {
-        self.timeout_for(RequestKind::Write, replicas)
+    pub fn transfer_timeout(&self, replicas: &[NodeId]) -> Duration {
+        self.measured_timeout(RequestKind::Write, replicas).unwrap_or(TIMEOUT_MIN)
     }
 
     /// Returns whether `node` is unlikely to respond to a write from this node.
