@@ -16,8 +16,7 @@ use crate::strong::harness::{TestCluster, id, key, with_cluster};
 
 const DECIDED: &str = "an offer decides a write";
 const DECLINED: &str = "a replica declines an offer";
-/// The minimum latency of a delayed link. Even its maximum, which is twice as long, lets a response
-/// arrive before a declined offer is abandoned.
+/// The shortest delay of a link that keeps the third node stale.
 const LINK_DELAY: Duration = Duration::from_millis(100);
 
 fn count(harness: &TestCluster, probe: &str) -> u64 {
@@ -108,7 +107,12 @@ fn offers_decide_the_swaps_of_repeated_and_alternating_writers() {
 fn condition_that_holds_only_on_a_stale_gateway_fails() {
     with_cluster(122, Level::Strong, |harness| async move {
         let stale = first_value(&harness).await;
-        write_past_third_node(&harness).await;
+        // With equal delays, the second decline arrives before the offer is abandoned.
+        let network = harness.cluster.world().network();
+        let mut delayed = network.usual_quality().slow(LINK_DELAY);
+        delayed.latency_max = LINK_DELAY;
+        [1, 2].into_iter().for_each(|peer| network.set_quality(id(peer), id(3), delayed));
+        Box::pin(harness.put(2, "k", "second", WriteCondition::Always)).await.unwrap();
 
         let swapped = swap(&harness, 3, stale, "third").await;
 
