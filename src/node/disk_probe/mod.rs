@@ -54,7 +54,8 @@ type RunningProbe = Shared<oneshot::Receiver<()>>;
 #[derive(Default)]
 struct ProbedVolume {
     history: ProbeHistory,
-    started: Option<Monotonic>,
+    /// The start of the running probe, or the end of the last one. A slow disk thus keeps its pauses.
+    since: Option<Monotonic>,
     running: Option<RunningProbe>,
 }
 
@@ -109,7 +110,7 @@ impl Node {
             };
             let mut volumes = self.disk_probes.volumes.lock();
             let probed = volumes.entry(volume).or_default();
-            let age = probed.started.map(|started| now.since(started));
+            let age = probed.since.map(|since| now.since(since));
             let pending = age.filter(|_| probed.running.is_some()).unwrap_or_default();
             probed.history.observe_wait(wait.max(pending), elapsed);
             histories.insert(volume, probed.history);
@@ -131,7 +132,7 @@ impl Node {
             return running.clone();
         }
         let ((done, running), started) = (oneshot::channel(), clock.monotonic());
-        probed.started = Some(started);
+        probed.since = Some(started);
         let running = probed.running.insert(running.shared()).clone();
         drop(locked);
         let (rows, disks) =
@@ -145,7 +146,7 @@ impl Node {
             }
             if let Some(probed) = volumes.lock().get_mut(&volume) {
                 probed.history.record_probe(started, clock.monotonic());
-                probed.running = None;
+                (probed.running, probed.since) = (None, Some(clock.monotonic()));
             }
             drop(done);
         };
