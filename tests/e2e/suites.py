@@ -28,7 +28,7 @@ DURATIONS_FILE = "durations.json"
 # The time at which each lengthy test last passed. The file is committed, so that all machines share one queue.
 LAST_PASSED_FILE = "last_passed.json"
 # The assumed duration of the build of an earlier commit.
-BUILD_SECONDS = 600
+BUILD_SECONDS = 480
 SUMMARY = pytest.StashKey[str]()
 
 
@@ -213,9 +213,12 @@ class PassRecorder:
         durations = {
             test: math.ceil(sum(report.duration for report in reports))
             for test, reports in self.reports.items()
-            if reports[-1].when == "teardown" and all(report.passed for report in reports)
+            if reports[-1].when == "teardown" and not any(report.failed for report in reports)
         }
         now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%MZ")
-        update_json(session.config, LAST_PASSED_FILE, dict.fromkeys(durations, now))
+        # A suite allows only declared skips, and such a test must not stay at the front of the queue.
+        if session.config.option.suite:
+            update_json(session.config, LAST_PASSED_FILE, dict.fromkeys(durations, now))
         if session.config.option.record_durations:
-            update_json(session.config, DURATIONS_FILE, durations)
+            ran = {test: it for test, it in durations.items() if all(report.passed for report in self.reports[test])}
+            update_json(session.config, DURATIONS_FILE, ran)

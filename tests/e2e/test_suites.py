@@ -89,7 +89,7 @@ def test_soak_runs_the_tests_that_waited_longest_and_repeats_a_failure(project: 
     for expected in ("never", "old", "recent"):
         output = project.run("--suite", "soak", "--seconds", "60")
         assert (names("PASSED", output), names("FAILED", output)) == ([expected], ["failing"])
-        assert "the next in line is test_unbuilt.py::test_it, which needs 630 s" in output
+        assert "the next in line is test_unbuilt.py::test_it, which needs 510 s" in output
 
 
 def test_the_share_follows_the_commit_date(project: Project) -> None:
