@@ -7,9 +7,12 @@ use std::time::Duration;
 use futures_util::FutureExt;
 
 use quorate_base::env::{NextStep, Step, Worker, log};
-use quorate_base::reconfiguration::{MoveProgress, StepInput, advance_with_min_length};
+use quorate_base::reconfiguration::{
+    MoveProgress, StepInput, StepLimits, VoterCandidates, advance_within,
+};
 use quorate_base::ring::Layout;
 use quorate_base::types::NodeId;
+use quorate_cluster::membership::facts::GRAY_FAILURE_REVISION;
 
 use super::catch_up::is_rebalancing;
 use super::proposal::TopologyError;
@@ -77,11 +80,31 @@ impl Topology {
         let reports: BTreeMap<NodeId, MoveProgress> = reports.collect();
         let (replication_factors, nonce) = (self.replication_factors(), self.layout_nonce());
         let input = StepInput { told: &reports, copies: &replication_factors, word: nonce };
-        let Some(next) = advance_with_min_length(layout, &input, length_min) else {
+        let kept = if self.may_shrink_voters() { 0 } else { layout.deciders().nodes.len() };
+        let limits = StepLimits { length_min, voters_min: self.widest_bucket().max(kept) };
+        let Some(next) = advance_within(layout, &input, limits) else {
             return Ok(false);
         };
         self.propose_layout(layout, next).await?;
         Ok(true)
+    }
+
+    /// Returns false while a member runs a release that does not catch up when the voter set shrinks
+    /// to an even size.
+    pub(super) fn may_shrink_voters(&self) -> bool {
+        matches!(self.coordinator.member_below(GRAY_FAILURE_REVISION), Ok(None))
+    }
+
+    /// Returns the highest replication factor of a bucket.
+    fn widest_bucket(&self) -> usize {
+        self.registry.buckets().iter().map(|bucket| usize::from(bucket.n)).max().unwrap_or(0)
+    }
+
+    /// Returns the members that may be metadata voters.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn voter_candidates<'a>(&self, layout: &'a Layout) -> VoterCandidates<'a> {
+        VoterCandidates::of(layout, self.widest_bucket())
     }
 
     /// Generates the random nonce that distinguishes layouts with the same version number. It is

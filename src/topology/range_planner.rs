@@ -18,11 +18,9 @@ use futures_util::FutureExt;
 use quorate_base::types::NodeId;
 
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, probe};
-use quorate_base::reconfiguration::VoterCandidates;
 use quorate_base::ring::{
     CommittedPlan, Layout, LayoutDraft, LayoutVersion, Rebalance, ShardRange, Splits,
 };
-use quorate_cluster::membership::facts::GRAY_FAILURE_REVISION;
 
 use super::plan::HISTORY_MAX;
 use super::proposal::TopologyError;
@@ -32,7 +30,7 @@ use super::widening::{Widening, default_sharing_threshold};
 /// The description of the planner's plans in the layout history.
 pub const RANGE_PLAN_DESCRIPTION: &str = "place index ranges (automatic)";
 
-const VOTER_PLAN_DESCRIPTION: &str = "spread the metadata voters over zones (automatic)";
+const VOTER_PLAN_DESCRIPTION: &str = "place metadata voters (automatic)";
 
 /// The interval between two checks.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -102,13 +100,12 @@ impl Topology {
         self.is_up(node) && self.takes_writes(node)
     }
 
-    /// Returns whether a plan would now bring the voters closer to surviving the loss of a zone.
-    fn can_spread_voters(&self, layout: &Layout) -> bool {
-        let (candidates, voters) = (VoterCandidates::of(layout), layout.deciders().nodes);
-        candidates.can_spread(&voters)
+    /// Returns whether a plan would now let the voters survive the loss of more zones, or restore
+    /// voters that the zones had cost and that a new bucket needs.
+    fn can_improve_voters(&self, layout: &Layout) -> bool {
+        let (candidates, voters) = (self.voter_candidates(layout), layout.deciders().nodes);
+        self.may_shrink_voters()
             && candidates.step(&voters, |node| self.can_gain_replicas(node)).is_some()
-            // A voter of an earlier release does not catch up when the set shrinks.
-            && matches!(self.coordinator.member_below(GRAY_FAILURE_REVISION), Ok(None))
     }
 
     async fn plan_ranges(&self, state: &mut PlannerState) -> Result<(), TopologyError> {
@@ -128,7 +125,7 @@ impl Topology {
             return Ok(());
         }
         if state.voters_planned.is_none_or(|since| now.since(since) >= RETRY_DELAY)
-            && self.can_spread_voters(&layout)
+            && self.can_improve_voters(&layout)
         {
             // Every plan spreads the voters, so this plan needs no other change.
             let mut next = layout.successor();

@@ -1,18 +1,24 @@
 //! Tests of the spread of metadata voters over zones.
 
 use quorate_base::types::Zone;
+use quorate_cluster::membership::facts;
 use quorate_topology::StagedChange;
 
 use super::{KEYS, TestCluster, id, with_cluster};
 
-/// Puts each node into the zone with its letter, and then stops zone `a`.
-async fn lose_largest_zone(harness: &TestCluster, zones: &str) {
+/// Puts each node into the zone with its letter.
+async fn set_zones(harness: &TestCluster, zones: &str) {
     let set = |(number, zone): (u8, char)| StagedChange::Set {
         node: id(number).to_string(),
         capacity: None,
         zone: Some(Zone::new(zone.to_string())),
     };
     harness.change((1..).zip(zones.chars()).map(set).collect()).await;
+}
+
+/// Stops zone `a` once the voters are stable.
+async fn lose_largest_zone(harness: &TestCluster, zones: &str) {
+    set_zones(harness, zones).await;
     let version = harness.layout().version();
     harness.sleep(30).await;
     assert_eq!(harness.layout().version(), version, "the voters keep changing");
@@ -46,5 +52,31 @@ fn voter_moves_to_a_zone_that_has_too_few() {
     with_cluster(8, None, async |harness| {
         lose_largest_zone(harness, "bbaaaacc").await;
         assert_eq!(harness.layout().deciders().nodes.len(), 7);
+    });
+}
+
+#[test]
+fn voters_shrink_only_after_an_upgrade_and_grow_for_a_wide_bucket() {
+    with_cluster(5, None, async |harness| {
+        let announce = |revision: u32| {
+            harness.node(2).membership.gossip().publish(facts::REVISION, revision.to_string());
+        };
+        let has_voters =
+            |count| harness.layout().deciders().nodes.len() == count && !harness.is_moving();
+        let warns =
+            async || harness.health_codes().await.iter().any(|it| it == "VOTERS_ZONE_UNSAFE");
+        announce(facts::SMALL_REQUEST_REVISION);
+        harness.sleep(5).await;
+        set_zones(harness, "bcaaa").await;
+        harness.sleep(10).await;
+        assert!(has_voters(5) && warns().await);
+
+        announce(facts::CURRENT_REVISION);
+        harness.until("the voters are spread", || has_voters(3)).await;
+        assert!(!warns().await);
+
+        harness.create_bucket("wide", 5).await;
+        harness.until("the voters survive two failures", || has_voters(5)).await;
+        assert!(warns().await);
     });
 }

@@ -88,7 +88,9 @@ pub use rules::{
     PurgeAgreement, has_merged_enough, may_drop_replica, may_purge_tombstones, replica_counts,
 };
 pub use splits::{SplitBuilder, SplitError};
-pub use steps::{MoveProgress, StepInput, advance, advance_with_min_length};
+pub use steps::{
+    MoveProgress, StepInput, StepLimits, advance, advance_with_min_length, advance_within,
+};
 pub use vote::Vote;
 pub use voters::VoterCandidates;
 

@@ -111,7 +111,26 @@ pub fn advance_with_min_length(
     input: &StepInput<'_>,
     length_min: usize,
 ) -> Option<LayoutDraft> {
-    let mut builder = NextLayoutBuilder { length_min, ..NextLayoutBuilder::from(layout, input) };
+    advance_within(layout, input, StepLimits { length_min, voters_min: 0 })
+}
+
+/// Lower bounds for a rebalance step, which follow from the buckets and the members' releases.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StepLimits {
+    /// The length below which no preference list is shortened.
+    pub length_min: usize,
+    /// The number of metadata voters whose failure tolerance is not given up for that of a zone.
+    pub voters_min: usize,
+}
+
+/// Like [`advance`], but respects `limits`.
+#[must_use]
+pub fn advance_within(
+    layout: &Layout,
+    input: &StepInput<'_>,
+    limits: StepLimits,
+) -> Option<LayoutDraft> {
+    let mut builder = NextLayoutBuilder { limits, ..NextLayoutBuilder::from(layout, input) };
     for partition in layout.ring_partitions() {
         builder.advance_partition(partition);
     }
@@ -183,8 +202,7 @@ pub(super) struct NextLayoutBuilder<'a> {
     pub(super) input: &'a StepInput<'a>,
     pub(super) epoch: Epoch,
     max_replication_factor: usize,
-    /// The length below which no preference list is shortened.
-    length_min: usize,
+    limits: StepLimits,
     /// Abandoned members that are still down.
     pub(super) lost: BTreeSet<NodeId>,
     /// Members that are abandoned or marked out, and are still down.
@@ -215,7 +233,7 @@ impl<'a> NextLayoutBuilder<'a> {
             input,
             epoch: Epoch::of(version, input.word),
             max_replication_factor: input.copies.last().copied().unwrap_or(1),
-            length_min: 0,
+            limits: StepLimits::default(),
             lost: if is_planted(Mutation::OutIsForgotten) { absent.clone() } else { lost },
             absent,
             next,
@@ -263,7 +281,7 @@ impl<'a> NextLayoutBuilder<'a> {
         let after_step = step_toward(list.all(), wanted.all(), self.max_replication_factor);
         let replicas_of =
             |list: &[NodeId]| list[..list.len().min(self.max_replication_factor)].to_vec();
-        let length_min = self.length_min.min(list.all().len());
+        let length_min = self.limits.length_min.min(list.all().len());
         // A member with a reserved slot is not removed, but must make way too.
         let leading = list.owners(SWAP_SOURCES).iter().copied().find(|it| self.absent.contains(it));
         let after_demotion = removed
@@ -452,7 +470,7 @@ impl<'a> NextLayoutBuilder<'a> {
     /// per step.
     fn next_voters(&self, current: &[NodeId]) -> Option<Vec<NodeId>> {
         self.layout.course().goal.as_ref()?;
-        let candidates = VoterCandidates::of(self.layout);
+        let candidates = VoterCandidates::of(self.layout, self.limits.voters_min);
         let stays = |node: &NodeId| candidates.contains(*node);
         let is_up = |node: NodeId| self.input.told.contains_key(&node);
         // Absent voters leave first, starting with one that was still joining. If a running

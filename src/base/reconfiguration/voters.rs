@@ -3,8 +3,8 @@
 //! # Invariants
 //! 1. If the storage nodes span three zones, a majority of the voters survives the loss of any zone,
 //!    even if that takes fewer voters. Without that majority, no bucket survives the loss either.
-//! 2. That rule never leaves fewer voters than the widest range has replicas, because the voters must
-//!    survive as many node failures as that range.
+//! 2. That rule never leaves fewer voters than the widest range or bucket has replicas, because the
+//!    voters must survive as many node failures as its metadata.
 //! 3. A voter is moved only if the voters will survive the loss of more zones, so the set is stable.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,14 +21,15 @@ const ZONES_MIN: usize = 3;
 pub struct VoterCandidates<'a> {
     zones: BTreeMap<NodeId, &'a Zone>,
     storage_zones: usize,
-    /// The number of replicas of the widest range.
+    /// The number of voters that invariant 2 requires.
     widest: usize,
 }
 
 impl<'a> VoterCandidates<'a> {
-    /// Collects the members of the target of `layout` that are not marked out.
+    /// Collects the members of the target of `layout` that are not marked out. The voters will
+    /// survive as many node failures as a majority quorum of `replicas` nodes does.
     #[must_use]
-    pub fn of(layout: &'a Layout) -> Self {
+    pub fn of(layout: &'a Layout, replicas: usize) -> Self {
         let target = layout.target();
         let members = target.members().iter().filter(|it| !layout.course().is_out(it.node));
         let storage = members.clone().filter(|it| it.capacity.owns());
@@ -36,7 +37,7 @@ impl<'a> VoterCandidates<'a> {
         Self {
             zones: members.map(|member| (member.node, &member.zone)).collect(),
             storage_zones: storage.map(|it| &it.zone).collect::<BTreeSet<_>>().len(),
-            widest: widths.max().unwrap_or(0),
+            widest: odd_at_most(widths.fold(replicas, usize::max)),
         }
     }
 
@@ -103,7 +104,7 @@ impl<'a> VoterCandidates<'a> {
     /// Returns the odd number of voters that invariants 1 and 2 call for.
     fn wanted_count(&self) -> usize {
         let limit = self.zones.len().min(METADATA_VOTERS_MAX.max(self.widest));
-        let most = limit.saturating_sub(1) / 2 * 2 + 1;
+        let most = odd_at_most(limit);
         let mut counts = (self.widest.max(ZONES_MIN)..=most).rev().step_by(2);
         let is_safe = |count: &usize| {
             self.storage_zones >= ZONES_MIN && self.zones_survived_at_best(*count) > 0
@@ -132,6 +133,11 @@ impl<'a> VoterCandidates<'a> {
         }
         zones_survived(loads)
     }
+}
+
+/// Rounds down to an odd number, but not below 1.
+const fn odd_at_most(count: usize) -> usize {
+    count.saturating_sub(1) | 1
 }
 
 /// Returns how often each distinct zone occurs.

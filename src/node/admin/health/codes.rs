@@ -418,8 +418,8 @@ health_codes! {
     VotersZoneUnsafe = "VOTERS_ZONE_UNSAFE", Warning,
         meaning: "The storage nodes span three or more zones, but the metadata voters would lose \
             their majority with one of them.",
-        action: "The cluster spreads the voters once its members are up and upgraded. If a wide \
-            erasure code needs more voters than the small zones can balance, add nodes to those zones.";
+        action: "The cluster spreads the voters once its members are up and upgraded. If the \
+            widest bucket needs more voters than the small zones can balance, add nodes to those zones.";
 }
 
 impl HealthCode {

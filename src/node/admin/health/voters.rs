@@ -1,7 +1,6 @@
 //! The health check for metadata voters that would lose their majority with one zone.
 
 use quorate_admin::admin_api::Finding;
-use quorate_base::reconfiguration::VoterCandidates;
 
 use super::codes::HealthCode;
 use crate::start::Node;
@@ -10,7 +9,8 @@ impl Node {
     pub(super) fn voter_zone_finding(&self) -> Option<Finding> {
         // A running plan is reported by itself, and spreads the voters as it goes.
         let layout = self.membership.holder().current().filter(|it| it.course().goal.is_none())?;
-        let (candidates, voters) = (VoterCandidates::of(&layout), layout.deciders().nodes);
+        let (candidates, voters) =
+            (self.topology.voter_candidates(&layout), layout.deciders().nodes);
         let zone = candidates.indispensable_zone(&voters)?;
         let summary = format!(
             "the {} metadata voters have no majority without zone {zone}; if it fails, buckets and \
@@ -22,7 +22,7 @@ impl Node {
                 "start all members and finalize any upgrade; the cluster then spreads the voters"
             }
             false => {
-                "add nodes to the other zones, because a wide erasure code needs this many voters; \
+                "add nodes to the other zones, because the widest bucket needs this many voters; \
                  nodes with capacity 0 are enough"
             }
         };
