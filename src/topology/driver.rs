@@ -75,6 +75,7 @@ impl Topology {
             return Box::pin(self.propose(layout, next)).await.map(|_| true);
         }
         let length_min = self.list_length_min(layout, &responses);
+        let is_layout_spreading = responses.values().any(|response| response.progress.is_none());
         let reports =
             responses.into_iter().filter_map(|(node, response)| Some((node, response.progress?)));
         let reports: BTreeMap<NodeId, MoveProgress> = reports.collect();
@@ -85,6 +86,11 @@ impl Topology {
         let Some(next) = advance_within(layout, &input, limits) else {
             return Ok(false);
         };
+        // A member that has not received this layout yet seems down, which would end the plan
+        // before that member can become a voter.
+        if next.course.goal.is_none() && is_layout_spreading && self.can_improve_voters(layout) {
+            return Ok(false);
+        }
         self.propose_layout(layout, next).await?;
         Ok(true)
     }

@@ -102,7 +102,7 @@ impl Topology {
 
     /// Returns whether a plan would now let the voters survive the loss of more zones, or restore
     /// voters that the zones had cost and that a new bucket needs.
-    fn can_improve_voters(&self, layout: &Layout) -> bool {
+    pub(super) fn can_improve_voters(&self, layout: &Layout) -> bool {
         let (candidates, voters) = (self.voter_candidates(layout), layout.deciders().nodes);
         self.may_shrink_voters()
             && candidates.step(&voters, |node| self.can_gain_replicas(node)).is_some()
