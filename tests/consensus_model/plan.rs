@@ -118,6 +118,11 @@ impl Op {
         Self { start: Start::Offer(name), ..self }
     }
 
+    /// Makes a read give up if the replicas disagree.
+    pub(crate) const fn without_round(self) -> Self {
+        Self { tries: 0, ..self }
+    }
+
     pub(crate) const fn with_retry(self) -> Self {
         Self { tries: 2, ..self }
     }

@@ -203,7 +203,7 @@ fn retries_with_interference() -> Vec<Plan> {
 fn races() -> Vec<Plan> {
     let plan = Plan::new;
     let (rival, loser) = (blind(2).at((2, 2)), put(1).with_timeout().reaching(0b011));
-    let (watched, reader) = (blind(1).with_timeout(), read().reaching(0b101));
+    let (watched, reader) = (blind(1).with_timeout(), read().without_round().reaching(0b101));
     vec![
         plan("race of put, blind put", &[loser.at((1, 2)), rival]),
         plan("race of blind put, put", &[rival.at((1, 2)), loser.at((1, 2))]),
@@ -426,7 +426,7 @@ pub(crate) const MUTATIONS: &[(Mutation, &str)] = &[
     (Mutation::ChosenByOne, "create tried again, create on two nodes"),
     (Mutation::ForgottenAdoptionDenied, "blind put tried again, swap, blind put, short memory"),
     (Mutation::ForgottenEffectDenied, "create tried again, swap, short lineage"),
-    (Mutation::BlindWriteOverlooked, "blind put cut short, read, blind put"),
+    (Mutation::BlindWriteOverlooked, "blind put tried again, swap, blind put"),
     (Mutation::OverwrittenByEarlier, "race of blind puts"),
     (Mutation::OverwrittenByChange, "race of put, create"),
     (Mutation::ObserverOverlooked, "race of watched put, read, blind put"),

@@ -752,8 +752,8 @@ impl Plan {
                     Some(Pause::Retry { above, .. }) => *above,
                 };
                 let min_time = above.max(*ballot_time) + 1;
-                let may_retry =
-                    *attempts < plan.tries || matches!(pause, Some(Pause::Disagreement));
+                let may_retry = *attempts < plan.tries
+                    || (plan.tries > 0 && matches!(pause, Some(Pause::Disagreement)));
                 let times = min_time..=self.time_max;
                 actions.extend(times.filter(|_| may_retry).map(|time| Action::Retry { op, time }));
                 if plan.register_operation() != RegisterOperation::Read {
@@ -991,13 +991,19 @@ impl ModelState {
         has_conflict |= held.iter().enumerate().any(|(index, one)| {
             held[..index].iter().any(|other| one.ballot == other.ballot && one.cell != other.cell)
         });
+        let all = accepted.clone();
         accepted.retain(|(_, count, _)| *count >= 2);
         accepted.sort_by_key(|(ballot, ..)| *ballot);
         let follows = |pair: &[(Ballot, u8, &quorate_base::consensus::Lineage)]| {
             let (before, after) = (pair[0].2.operations(), pair[1].2.operations());
             let extends =
                 after.split_last().is_some_and(|(_, rest)| rest == before || rest.is_empty());
-            before == after || extends
+            // A round may build on an intervening blind write that only a minority has accepted.
+            let extends_blind_write = all.iter().any(|(ballot, _, lineage)| {
+                let is_between = pair[0].0 < *ballot && *ballot < pair[1].0;
+                is_between && after.len() == 2 && lineage.operations() == &after[..1]
+            });
+            before == after || extends || extends_blind_write
         };
         let chain = accepted.windows(2).all(follows);
         if has_conflict {
