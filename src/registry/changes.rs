@@ -218,9 +218,13 @@ impl Registry {
         let reply = match forwarded {
             // Any member may coordinate a change, so this node takes over if the request certainly
             // had no effect.
-            None | Some(Err(RegistryError::Unavailable { outcome: Outcome::None, .. })) => {
-                self.apply_detached(request).await
-            }
+            None
+            | Some(
+                Err(RegistryError::Unavailable { outcome: Outcome::None, .. })
+                | Ok(RegistryReply::Failed {
+                    error: RegistryError::Unavailable { outcome: Outcome::None, .. },
+                }),
+            ) => self.apply_detached(request).await,
             Some(result) => {
                 let reply = result?;
                 // The coordinator may consider this node down and not send it the change. This node

@@ -56,6 +56,9 @@ impl GrayRound<'_> {
                 let is_absent = read.is_ok_and(|it| it.status == StatusCode::NOT_FOUND);
                 ensure!(!is_absent, "I17: a wrong clock ended a lease");
                 self.run.pause(self.seed.with(number), 100..500).await;
+                if number == 0 {
+                    self.create_bucket(&self.key("early"), &[]).await?;
+                }
                 if number % 4 == 3 {
                     self.run.judge(self.check_dates(&format!("wrong-{number}")).await);
                 }

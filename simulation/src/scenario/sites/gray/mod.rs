@@ -273,7 +273,6 @@ impl GrayRound<'_> {
         lost.for_each(|node| self.cluster.crash(node));
         self.under_load(async {
             self.await_finding("NODE_DOWN").await?;
-            self.create_bucket(&self.key("bucket"), &[]).await?;
             self.check_stop_is_refused().await
         })
         .await

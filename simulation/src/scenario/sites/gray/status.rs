@@ -31,7 +31,8 @@ impl GrayRound<'_> {
         Ok(Box::pin(node.ok_to_stop(&[stopping].into(), &[])).await?)
     }
 
-    /// Waits for a finding that has `topic` in its code and names the victim.
+    /// Waits for a finding that has `topic` in its code and names the victim. The registry must
+    /// then accept a change.
     pub(super) async fn await_finding(&self, topic: &str) -> anyhow::Result<()> {
         let name = format!("machine-10.0.0.{}", self.victim.as_bytes()[0]);
         let report = async || {
@@ -44,7 +45,7 @@ impl GrayRound<'_> {
         let findings = self.run.deployment.eventually(DETECTION_TIMEOUT, report).await?;
         let alarm = findings.iter().find(|it| it.level == HealthLevel::Critical);
         ensure!(alarm.is_none(), "I11: a majority is healthy, but the status has {alarm:?}");
-        Ok(())
+        self.create_bucket(&self.key("reported"), &[]).await
     }
 
     /// Checks that no further replica may stop while the victim cannot write.
