@@ -42,7 +42,7 @@ CLUSTER := scripts/local-cluster.sh
 	sites sites-stop sites-clean site-kill site-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
 	benchmark-events benchmark-kv benchmark-large-node benchmark-metadata benchmark-placement benchmark-report benchmark-tenants \
-	e2e soak upgrade-test install-test simulation mutations fuzz fuzz-guided \
+	e2e soak upgrade-test install-test simulation simulation-fixed mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package image-test
 
 help: ## List all targets
@@ -69,7 +69,7 @@ test: deps ## Run all Rust tests, or a selection (PACKAGE=api TEST_ARGS="--lib s
 	@$(BUILD) test --release --locked $(PACKAGES) $(FEATURES) $(TEST_ARGS)
 
 test-all: ## Run every test that needs no release package: CI with all slow tests, all fault mixes and the installation (hours)
-	$(MAKE) check simulation mutations
+	$(MAKE) check simulation simulation-fixed mutations
 	$(MAKE) e2e E2E_ARGS="--suite all"
 	$(MAKE) jepsen-slice jepsen install-test
 
@@ -208,6 +208,9 @@ install-test: deps ## Install HEAD with cargo and store an object with it (PROGR
 
 simulation: programs ## Run the deterministic simulation (SEEDS=20 per scenario)
 	$(CARGO_TARGET_DIR)/release/quorate-simulation --seeds $(SEEDS) $(SIMULATION_ARGS)
+
+simulation-fixed: programs ## Run the seeds of the combined simulation that cover every feature and fault
+	$(CARGO_TARGET_DIR)/release/quorate-simulation --fixed --no-shrink
 
 mutations: deps ## Check that the tests detect every planted bug (MUTATIONS_ARGS="--within 180")
 	@$(BUILD) test --no-run --release --locked --workspace --features quorate-simulation/mutations
