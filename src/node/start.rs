@@ -395,11 +395,15 @@ impl Node {
             replicator: OnceLock::new(),
             revision: stored_state.revision,
         });
-        node.warn_if_capacity_exceeds_disks();
-        node.refresh_disk_state();
-        transport.serve(Arc::new(TracedHandler::new(&node, node.rpc_dispatcher())));
-        node.publish_and_start_tasks();
-        Ok(node)
+        Ok(node.serve_peers(&*transport))
+    }
+
+    fn serve_peers(self: Arc<Self>, transport: &dyn Transport) -> Arc<Self> {
+        self.warn_if_capacity_exceeds_disks();
+        self.refresh_disk_state();
+        transport.serve(Arc::new(TracedHandler::new(&self, self.rpc_dispatcher())));
+        self.publish_and_start_tasks();
+        self
     }
 
     fn rpc_dispatcher(self: &Arc<Self>) -> RpcDispatcher {
