@@ -1233,20 +1233,25 @@ fn slowest_clock_bounds_the_fence() {
         harness.sleep(2).await;
         wall(fastest).jump(10_000);
         fast.jump(6_000);
+        // Both nodes keep using their system clocks, as an earlier release does.
+        let sleep_skewed = async |millis: u32| {
+            for _ in 0..millis {
+                for node in [fastest, others[0]].map(|node| harness.cluster.node(node).unwrap()) {
+                    node.coordinator.context().time().accept_system_clock();
+                }
+                harness.cluster.world().time().sleep(Duration::from_millis(1)).await;
+            }
+        };
         // Waits until all nodes have sampled each other's clocks.
-        harness.sleep(15).await;
+        sleep_skewed(15_000).await;
         let resumed = correct.now().0;
 
         harness.inventory(OperatorCommand::Resume).await;
 
         for _ in 0..300 {
-            // These nodes keep using their system clocks, as an earlier release does.
-            for node in [fastest, others[0]].map(|node| harness.cluster.node(node).unwrap()) {
-                node.coordinator.context().time().accept_system_clock();
-            }
             let latest = (0..PARTITIONS).flat_map(|number| harness.fences(Partition(number))).max();
             assert!(latest <= Some(correct.now().0), "a fence is in the future");
-            harness.cluster.world().time().sleep(Duration::from_millis(200)).await;
+            sleep_skewed(200).await;
         }
         let mut partitions = (0..PARTITIONS).map(Partition);
         let is_fenced = |partition| harness.fences(partition).iter().all(|fence| *fence > resumed);
