@@ -63,6 +63,7 @@ pub(crate) struct Node {
 
 /// The progress of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::large_enum_variant, reason = "a box would slow down the cloning of states")]
 enum Stage {
     Waiting,
     Running {

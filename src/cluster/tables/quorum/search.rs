@@ -45,10 +45,12 @@ impl QuorumCoordinator {
             }
             while unknown.len() >= plan.writes() {
                 match requests.next().await {
-                    Some((node, ReadResponse::Full(contents))) => {
-                        if contents.record.as_ref().is_some_and(is_wanted) {
-                            return Ok(contents.record);
-                        }
+                    Some((_, ReadResponse::Full(it)))
+                        if it.record.as_ref().is_some_and(is_wanted) =>
+                    {
+                        return Ok(it.record);
+                    }
+                    Some((node, ReadResponse::Full(_))) => {
                         unknown.remove(&node);
                     }
                     Some((node, ReadResponse::Corrupt(cause) | ReadResponse::Failed(cause))) => {
