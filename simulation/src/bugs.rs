@@ -157,8 +157,8 @@ pub const NAMED: &[Bug] = &[
     ),
     test(
         ("own-vote-not-witnessed", "No peer learns of a coordinator's own vote."),
-        ("strong", "rollbacks::rolled_back_node_does_not_count_in_a_strict_read"),
-        "I9: the key is absent",
+        ("strong", "rollbacks::coordinator_reports_a_commit_that_ended_after_its_last_request"),
+        "the rollback went unnoticed",
     ),
     test(
         ("witness-forgets-at-restart", "A witness does not load its peers' commits."),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join;
 use quorate_catalog::{CatalogError, WriteCondition};
 use quorate_cluster::tables::Level;
-use quorate_simulation::cluster::PowerMode;
+use quorate_simulation::cluster::{PowerMode, Speed, Volume};
 use quorate_store::CommitId;
 
 use crate::strong::harness::{TestCluster, id, with_cluster};
@@ -58,6 +58,29 @@ fn loss_of_one_acknowledged_write_is_detected() {
 
             assert_lock_is_held(&harness).await;
             assert_eq!(harness.text(2, "lock").await.as_deref(), Some("first"));
+        });
+    }
+}
+
+#[test]
+fn coordinator_reports_a_commit_that_ended_after_its_last_request() {
+    // Background messages also carry commit numbers, so the test tries several moments.
+    for millis in [13_300, 15_700, 17_100] {
+        with_cluster(11, Level::Strict, |harness| async move {
+            harness.sleep(2).await;
+            harness.cluster.crash(id(2));
+            let slow = Speed::Slow(Duration::from_millis(30));
+            harness.cluster.set_speed(id(3), Volume::Metadata, slow);
+            pause(&harness, millis).await;
+            let snapshot = harness.cluster.snapshot(id(3)).unwrap();
+            harness.put(3, "k", "v", WriteCondition::Always).await.unwrap();
+            pause(&harness, 100).await;
+
+            harness.cluster.roll_back(id(3), &snapshot);
+            harness.start(3).await;
+
+            harness.sleep(5).await;
+            assert!(is_stopped(&harness, 3), "the rollback went unnoticed");
         });
     }
 }
