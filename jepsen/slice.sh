@@ -58,14 +58,15 @@ record() {
 attempt kill-one --seconds 15
 attempt kill-all --seconds 15
 attempt split-sides --seconds 15
-attempt run list bridge+pause+split+double --seconds 15
+# On a busy machine, the plans of continuous splits leave no gap for a doubling, so another run doubles the ring.
+attempt run list bridge+pause+split --seconds 15
 attempt run cas-register clock+pause+halves --seconds 30
 attempt run register bit-flips+truncate+wipe --seconds 20
 attempt run siblings loss+tcp-blackhole+power+power-all --seconds 20
 attempt run kv-register halves+ring+one-way+kill+kill-all+lose+cancel --seconds 30
 attempt run packing ring+one-way+kill-several+pause --seconds 20
 attempt run events ring+one-way+kill+pause --seconds 20
-attempt run key-types one-way+kill-several --seconds 15
+attempt run key-types one-way+kill-several+double --seconds 15
 attempt_together \
     strong-key-types:clock-step+clock-at-boot+clock-in-isolation \
     creators:stale-disk+missing-segments+truncated-segments+full-stderr+clone+rollback \
