@@ -36,7 +36,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("HTTP listeners", &["http_"]),
     (
         "Node and background workers",
-        &["started_", "time_", "draining", "config_", "memory_", "worker_", "job_"],
+        &["started_", "time_", "draining", "config_", "log_", "memory_", "worker_", "job_"],
     ),
     (
         "Membership and rebalancing",
@@ -53,16 +53,24 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ),
     (
         "Object data",
-        &["extents_", "fetch", "fragments_", "reads_shared_", "read_cache_", "read_ahead_"],
+        &[
+            "extents_",
+            "fetch",
+            "fragments_",
+            "reads_shared_",
+            "read_cache_",
+            "read_ahead_",
+            "slow_replica_",
+        ],
     ),
-    ("Data integrity", &["scrub", "inline_", "objects_at_risk", "lost_"]),
+    ("Data integrity", &["scrub", "inline_", "objects_at_risk", "lost_", "damage_"]),
     ("Packing", &["pack"]),
     ("Re-encoding", &["reencod", "zone_unsafe_"]),
     (
         "Garbage collection and lifecycle",
         &["unrefs", "orphan_", "freed_", "extents_freed_", "lifecycle_"],
     ),
-    ("Disks", &["disk", "capacity_"]),
+    ("Disks", &["disk", "async_disk_", "capacity_"]),
     ("Storage engine", &["store_", "segments", "open_extents", "rows_"]),
     ("Identity providers", &["oidc_", "ldap_", "federation_"]),
     ("Vault", &["vault_"]),
