@@ -276,10 +276,10 @@ impl NodeContext {
         self.time.earliest()
     }
 
-    /// Returns how many milliseconds a peer's time is ahead of this node's, if there is a recent
-    /// measurement.
+    /// Returns how many milliseconds a peer's system clock is ahead of this node's, if there is a
+    /// recent measurement.
     pub(crate) fn peer_clock_lead(&self, peer: NodeId) -> Option<i64> {
-        self.time.peer_lead(peer)
+        self.clocks.ahead(peer, self.clock.monotonic())
     }
 
     /// Returns whether this node's time is confirmed.
@@ -328,7 +328,7 @@ impl NodeContext {
     /// clock is so far behind that its HLC does not follow this node's HLC, the result is corrected
     /// for the offset.
     pub(crate) fn millis_since(&self, peer: NodeId, peer_timestamp: HybridTime) -> u64 {
-        let ahead = self.peer_clock_lead(peer).unwrap_or(0);
+        let ahead = self.time.peer_lead(peer).unwrap_or(0);
         let behind = if ahead < 0 { ahead.unsigned_abs() } else { 0 };
         let followed = u128::from(behind) <= CLOCK_DRIFT_MAX.as_millis();
         let correction = if followed { 0 } else { behind };
