@@ -232,12 +232,12 @@ pub const NAMED: &[Bug] = &[
     ),
     sites(
         ("if-none-match-ignored", "A PUT ignores If-None-Match."),
-        1,
+        4,
         "I9: a conditional PUT replaces an object",
     ),
     sites(
         ("listing-ends-early", "A listing returns only its first key."),
-        1,
+        4,
         "I9: a listing lacks an object",
     ),
     test(

@@ -13,7 +13,7 @@ use crate::entropy::Seed;
 use crate::faults::{DISKS, Kind, MEMBERS, NETWORK, pick};
 
 /// Seeds whose runs of 60 seconds together have every feature, incident and fault.
-pub const FIXED_SEEDS: &[u64] = &[50, 56, 110, 227, 257, 270, 467, 610, 1713];
+pub const FIXED_SEEDS: &[u64] = &[7, 43, 74, 227, 257, 286, 407, 745, 1725];
 
 /// The zones of a site with four nodes. Smaller sites have one zone.
 pub(super) const UNEQUAL_ZONES: [&str; 4] = ["a", "a", "b", "c"];
