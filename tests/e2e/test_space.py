@@ -55,6 +55,17 @@ def reads(node, bodies):
         assert client.get_object(Bucket="space", Key=key)["Body"].read() == body, key
 
 
+def reads_without_hedge(node, bodies):
+    """Returns false after a hedge, because a peer may then have served chunks that the node never read itself."""
+    hedges = node.metric("quorate_hedged_body_reads_total")
+    reads(node, bodies)
+    if node.metric("quorate_hedged_body_reads_total") == hedges:
+        return True
+    # A node that lost several races asks itself last for five seconds.
+    time.sleep(5)
+    return False
+
+
 def settled(*nodes):
     """Nothing is missing at any of them."""
     return all(node.metric("quorate_extents_missing") == 0 for node in nodes)
@@ -170,7 +181,8 @@ def test_a_damaged_chunk_is_mended_once_it_was_read(new_cluster):
 
     third.start(wait="ready")
     cluster.wait_until_connected()
-    reads(third, bodies)
+    for key, body in bodies.items():
+        until(lambda one={key: body}: reads_without_hedge(third, one), 120, third.tail)
 
     assert third.metric("quorate_store_damaged_reads_total") > 0
     until(
