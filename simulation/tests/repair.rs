@@ -459,8 +459,6 @@ fn lost_orphan_extent_does_not_block_a_rebuild_and_is_freed() {
 fn fence_rejects_old_client_writes_but_accepts_repair_writes() {
     simulate(async {
         let harness = TestCluster::start(16, 3, Level::Strict, RepairSettings::default()).await;
-        // A node raises no fence until its peers have confirmed its time.
-        harness.sleep(10).await;
         harness.put(1, 0).await;
         harness.delete(1, 0).await;
         let rows = harness.objects(2);
@@ -480,6 +478,8 @@ fn fence_rejects_old_client_writes_but_accepts_repair_writes() {
         let late = WritePurpose::Client { begun: HybridTime(1) };
         write(late).await.unwrap();
 
+        // A node raises no fence until its peers have confirmed its time.
+        harness.sleep(10).await;
         harness.repair_all().await;
 
         let rejected = write(late).await;
