@@ -59,7 +59,17 @@ impl KvStore<'_> {
     ) -> Result<(Option<KvRow>, ServiceLevel, UnixMillis), CatalogError> {
         let (mut row, served) = self.read_sibling_row(name, level).await?;
         let expiry = || row.as_ref()?.live(UnixMillis(0)).filter_map(|it| it.expires).min();
-        let now = self.coordinator.context().time_for_read(expiry)?.get();
+        let now = match self.coordinator.context().time_for_read(expiry) {
+            Ok(now) => now.get(),
+            Err(error) => {
+                // Hiding a counter or set deletes nothing, so an isolated node can still serve it.
+                let now = self.coordinator.context().agreed_time()?;
+                if row.as_ref().is_some_and(|row| !row.disposable(now).is_empty()) {
+                    return Err(error.into());
+                }
+                return Ok((row, served, now));
+            }
+        };
         if let Some(row) = row.as_mut().filter(|row| has_only_expired(row, now))
             && !is_planted(Mutation::ExpiryNotRecorded)
             && Box::pin(self.confirm_expiry(name, row, now)).await
