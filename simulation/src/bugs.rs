@@ -232,7 +232,7 @@ pub const NAMED: &[Bug] = &[
     ),
     sites(
         ("if-none-match-ignored", "A PUT ignores If-None-Match."),
-        4,
+        5,
         "I9: a conditional PUT replaces an object",
     ),
     sites(
