@@ -262,17 +262,17 @@ pub const NAMED: &[Bug] = &[
     ),
     sites(
         ("backup-not-inherited", "A copy queues nothing for replication targets."),
-        7,
+        253,
         "I14: an unsent object is COMPLETED",
     ),
     sites(
         ("leaving-copy-unsubscribed", "A copy loses its subscription when its removal starts."),
-        34,
+        5,
         "I2: a write is lost",
     ),
     sites(
         ("null-version-not-saved", "A null version of another term is not a conflict."),
-        99,
+        324,
         "I2: a write is lost",
     ),
     sites(

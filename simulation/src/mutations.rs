@@ -162,15 +162,15 @@ pub const TABLE: &[Entry] = &[
         2,
         "a strict write succeeds with one of three replicas",
     ),
-    seeds(
+    test(
         Mutation::FallbackInProof,
-        ("graves", 1, 60, 20),
+        ("repair", "replica_that_missed_a_delete_resurrects_nothing"),
         2,
-        "I3: a partition is verified in sync without one of its replicas",
+        "tombstones are purged while a replica is down",
     ),
     seeds(
         Mutation::CountRebuilding,
-        ("set", 130, 209, 20),
+        ("set", 156, 215, 20),
         2,
         "I2: an acknowledged element is not listed",
     ),
@@ -192,7 +192,12 @@ pub const TABLE: &[Entry] = &[
         5,
         "I2: a hint remains without its row",
     ),
-    seeds(Mutation::PurgeByAge, ("graves", 1, 60, 20), 2, "I4: a deleted value reappears"),
+    test(
+        Mutation::PurgeByAge,
+        ("repair", "replica_that_missed_a_delete_resurrects_nothing"),
+        2,
+        "tombstones are purged while a replica is down",
+    ),
     seeds(Mutation::ForgetFloors, ("graves", 1, 60, 20), 3, "I4: a deleted value reappears"),
     seeds(Mutation::IgnoreFloors, ("graves", 1, 60, 20), 2, "I4: a deleted value reappears"),
     test(
@@ -260,7 +265,7 @@ pub const TABLE: &[Entry] = &[
     ),
     seeds(
         Mutation::NewcomerCounts,
-        ("successors", 1, 60, 20),
+        ("successors", 7, 66, 20),
         30,
         "I2: an acknowledged element is not listed",
     ),
