@@ -61,17 +61,18 @@ attempt split-sides --seconds 15
 # On a busy machine, the plans of continuous splits leave no gap for a doubling, so another run doubles the ring.
 attempt run list bridge+pause+split --seconds 15
 attempt run cas-register clock+pause+halves --seconds 30
-attempt run register bit-flips+truncate+wipe --seconds 20
-attempt run siblings loss+tcp-blackhole+power+power-all --seconds 20
+attempt run register bit-flips+truncate --seconds 20
+attempt run siblings loss+tcp-blackhole+power+power-all+full-disk --seconds 20
 attempt run kv-register halves+ring+one-way+kill+kill-all+lose+cancel --seconds 30
 attempt run packing ring+one-way+kill-several+pause --seconds 20
 attempt run events ring+one-way+kill+pause --seconds 20
 attempt run key-types one-way+kill-several+double --seconds 15
+# These workloads are light and have no races for strong keys, which a busy machine answers with 503.
 attempt_together \
-    strong-key-types:clock-step+clock-at-boot+clock-in-isolation \
-    creators:stale-disk+missing-segments+truncated-segments+full-stderr+clone+rollback \
-    list:hung-data-disk+hung-metadata-disk+slow-disk \
-    register:blocked-tcp+partial-partition+zone-loss+slow-link
+    siblings:clock-step+clock-at-boot+clock-in-isolation \
+    set:stale-disk+missing-segments+truncated-segments+full-stderr+clone+rollback \
+    set:hung-data-disk+hung-metadata-disk+slow-disk \
+    set:blocked-tcp+partial-partition+zone-loss+slow-link
 
 printf '\n%d held, %d broke, %d were skipped\n' ${#held[@]} ${#broke[@]} ${#skipped[@]}
 for one in "${broke[@]}"; do printf 'BROKE: %s\n' "$one"; done

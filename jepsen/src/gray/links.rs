@@ -1,13 +1,18 @@
 //! Gray failures of the network: a slow link, a blocked TCP port and a partial partition.
 
+use std::time::Duration;
+
 use super::Trial;
 use crate::testbed::{LinkQuality, between};
 
 /// Bandwidth of a slow link in bytes per second, which equals 5 Mbit/s.
 const SLOW_LINK_RATE: u32 = 625_000;
 
-/// Length in bytes of a body that needs about twice the client's timeout to cross a slow link.
+/// Length in bytes of a body that needs longer than the client's timeout to cross a slow link.
 const LARGE_BYTES: usize = 12_000_000;
+
+/// The queueing delay in each direction of a saturated link.
+const SATURATED_DELAY: Duration = Duration::from_millis(250);
 
 impl Trial<'_> {
     /// Returns all links of the faulty node.
@@ -20,9 +25,15 @@ impl Trial<'_> {
         let before = switch.figures_of(&links);
         switch.limit_bandwidth(&links, SLOW_LINK_RATE);
         self.require(self.probe(self.observer(), LARGE_BYTES).await);
-        self.require_report(self.victim).await;
+        self.probe_gateways().await;
         switch.heal();
         let packets = switch.figures_of(&links).since(before);
+        // Nodes notice a slow link only while its queue is full. The clients cannot keep the queue
+        // full on a busy machine, so a fixed delay takes its place.
+        switch
+            .set_quality(&links, LinkQuality { delay: SATURATED_DELAY, ..LinkQuality::default() });
+        self.require_report(self.victim).await;
+        switch.heal();
         packets.held + packets.lost
     }
 

@@ -8,7 +8,7 @@ use anyhow::ensure;
 use quorate_base::env::OsClock;
 use tempfile::TempDir;
 
-use super::{GrayFault, Trial, zones};
+use super::{GrayFault, REQUEST_TIMEOUT, Trial, zones};
 use crate::node_location::NodeLocation;
 use crate::testbed::command::{path_str, run};
 use crate::testbed::{DiskProxy, Testbed, TestbedConfig};
@@ -65,7 +65,7 @@ pub(crate) async fn build_testbed(
         }
         volumes(location).into_iter().map(DiskProxy::mount).collect()
     };
-    Testbed::build_equipped(&config, 0, &equip, clock).await
+    Testbed::build_equipped(&config, 0, &equip, clock).await?.with_request_timeout(REQUEST_TIMEOUT)
 }
 
 /// Replaces the contents of a volume with those in `snapshot`.

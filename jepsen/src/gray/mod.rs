@@ -40,6 +40,9 @@ use crate::workload::WorkloadContext;
 /// Maximum time for the cluster to report a fault or to recover from it.
 const REACTION_TIMEOUT: Duration = Duration::from_secs(90);
 
+/// Timeout for a client request. It is as long as the check of a slow link allows.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(18);
+
 /// Timeout for an admin request.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 

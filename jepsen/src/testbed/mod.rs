@@ -247,6 +247,12 @@ impl Testbed {
         &self.client
     }
 
+    /// Changes the request timeout of [`Testbed::client`].
+    pub(crate) fn with_request_timeout(mut self, timeout: Duration) -> anyhow::Result<Self> {
+        self.client = Client::new(self.credentials.clone(), Arc::clone(&self.clock), timeout)?;
+        Ok(self)
+    }
+
     /// Returns a client whose clock is wrong by `offset_ms`.
     pub(crate) fn skewed_client(&self, offset_ms: i64) -> anyhow::Result<Client> {
         let clock = Arc::new(clock::SkewedClock { clock: Arc::clone(&self.clock), offset_ms });
