@@ -76,10 +76,13 @@ fn as_task<T>(name: &'static str, work: impl FnOnce() -> T) -> T {
     result
 }
 
+/// The end of the seeks of some blocking work, and its devices if one is stalled.
+type IoDelay = (Option<Instant>, Option<Box<Devices>>);
+
 #[derive(Default)]
 struct TaskTable {
-    /// Receives the end of the seeks of the latest blocking work, and its devices if one is stalled.
-    latest_io: Option<oneshot::Receiver<(Option<Instant>, Option<Box<Devices>>)>>,
+    /// Receives the delay of the latest blocking work.
+    latest_io: Option<oneshot::Receiver<IoDelay>>,
     /// The devices that each of the [`WRITERS`] has used.
     writers: Vec<(tokio::task::Id, Devices)>,
     /// The devices that an async task has just used. No task runs while one of them is hung.
