@@ -73,6 +73,7 @@ attempt_together \
     set:stale-disk+missing-segments+truncated-segments+full-stderr+clone+rollback \
     set:hung-data-disk+hung-metadata-disk+slow-disk \
     set:blocked-tcp+partial-partition+zone-loss+slow-link
+attempt run register wipe --seconds 15
 
 printf '\n%d held, %d broke, %d were skipped\n' ${#held[@]} ${#broke[@]} ${#skipped[@]}
 for one in "${broke[@]}"; do printf 'BROKE: %s\n' "$one"; done
