@@ -1,6 +1,7 @@
 //! System calls that block: hung disks, slow disks and a full stderr pipe.
 
 use std::io::{self, PipeReader, Read};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -51,6 +52,7 @@ impl Trial<'_> {
     /// ready. The node logs every request, and must keep serving them.
     pub(super) async fn fill_stderr(&mut self) -> anyhow::Result<u64> {
         let (reader, writer) = io::pipe()?;
+        let second_writer = writer.try_clone()?;
         self.kill_victim()?;
         let verbose = [("QUORATE_LOG__FILTER", "info,quorate=debug")];
         self.testbed.cluster_mut().start_with_output(self.victim, writer.into(), &verbose)?;
@@ -59,6 +61,8 @@ impl Trial<'_> {
             self.probe(self.victim, INLINE_BYTES).await
         })
         .await?;
+        // The log alone would need minutes to fill the pipe on a busy machine.
+        let mut filler = Command::new("cat").arg("/dev/zero").stdout(second_writer).spawn()?;
         let mut blocked_rounds = 0;
         let outcome = self.eventually(async || {
             blocked_rounds += u32::from(self.blocked_threads(&PIPE_WAITS) > 0);
@@ -73,6 +77,8 @@ impl Trial<'_> {
         });
         self.require(outcome.await.flatten());
         let blocked = self.blocked_threads(&PIPE_WAITS);
+        filler.kill()?;
+        filler.wait()?;
         self.kill_victim()?;
         self.start(self.victim).await?;
         Ok(blocked)
