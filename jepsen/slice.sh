@@ -62,7 +62,7 @@ attempt split-sides --seconds 15
 attempt run list bridge+pause+split --seconds 15
 attempt run cas-register clock+pause+halves --seconds 30
 attempt run register bit-flips+truncate --seconds 20
-attempt run siblings loss+tcp-blackhole+power+power-all+full-disk --seconds 20
+attempt run siblings flap+loss+delay+tcp-blackhole+power+power-all --seconds 20
 attempt run kv-register halves+ring+one-way+kill+kill-all+lose+cancel --seconds 30
 attempt run packing ring+one-way+kill-several+pause --seconds 20
 attempt run events ring+one-way+kill+pause --seconds 20
