@@ -292,7 +292,7 @@ impl ExtentWrite {
     }
 
     /// Fails the write if `remaining` lanes are too few. Replicas need more space than fragments, so
-    /// a rewrite is no remedy for full disks.
+    /// a rewrite does not help if disks are full.
     fn require_enough(&mut self, remaining: usize) -> Result<(), BlobError> {
         let is_full = self.errors.iter().any(|it| matches!(it.1, FailureCause::DiskFull(_)));
         let needed = if is_full { self.counts.quorum } else { self.counts.needed };
