@@ -7,8 +7,8 @@ use clap::{Args, Subcommand};
 use quorate_admin::admin_api::{CommitRequest, endpoints};
 use quorate_base::types::{ByteCount, Zone, counted};
 use quorate_topology::{
-    DOUBLING_COMMAND, LayoutInfo, MemberPlan, PlanReport, RANGE_PLAN_DESCRIPTION, StageRequest,
-    StagedChange, StagedInfo,
+    DOUBLING_COMMAND, LayoutInfo, MemberPlan, PlanReport, StageRequest, StagedChange, StagedInfo,
+    is_placement,
 };
 
 use super::OutputFormat;
@@ -195,10 +195,9 @@ fn describe_outcome(
     now: &LayoutInfo,
     risk: Option<&str>,
 ) -> (String, Exit) {
-    // Ranges are placed only while no other plan runs, so the operator's plan has finished.
-    let is_placing_ranges =
-        now.history.last().is_some_and(|it| it.what == [RANGE_PLAN_DESCRIPTION]);
-    if now.is_moving && !is_placing_ranges {
+    // A placement starts only while no other plan runs, so the operator's plan has finished.
+    let is_placing = now.history.last().is_some_and(|it| is_placement(&it.what));
+    if now.is_moving && !is_placing {
         let text = format!(
             "The rebalance is still running. Partitions remaining: {}\n\
              Next: quorate transfers\n",

@@ -9,9 +9,7 @@ use clap::Args;
 use quorate_admin::admin_api::endpoints;
 use quorate_base::env::{Clock, Monotonic, OsClock};
 use quorate_base::types::ByteCount;
-use quorate_topology::{
-    NodeTransfer, PlanProgress, RANGE_PLAN_DESCRIPTION, TransferProgress, Transfers,
-};
+use quorate_topology::{NodeTransfer, PlanProgress, TransferProgress, Transfers, is_placement};
 
 use super::OutputFormat;
 use super::client::AdminClient;
@@ -131,10 +129,10 @@ impl WaitArgs {
                 drop(writeln!(std::io::stderr(), "{line}"));
             }
         };
-        // An automatic placement of ranges starts only after the operator's plan has finished.
+        // An automatic placement starts only after the operator's plan has finished.
         let is_running = |transfers: &Transfers| {
             transfers.is_moving
-                && transfers.progress.as_ref().is_none_or(|it| it.what != [RANGE_PLAN_DESCRIPTION])
+                && transfers.progress.as_ref().is_none_or(|it| !is_placement(&it.what))
         };
         poll_until_finished(admin, self.timeout, is_running, show).await?;
         if is_terminal {

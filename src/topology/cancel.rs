@@ -10,7 +10,7 @@ use quorate_base::ring::Layout;
 
 use super::plan::{DangerPolicy, Plan};
 use super::proposal::TopologyError;
-use super::range_planner::is_range_plan;
+use super::range_planner::is_placement_plan;
 use super::report::{LayoutInfo, PlanReport, StagedInfo};
 use super::service::Topology;
 
@@ -19,9 +19,9 @@ impl Topology {
         if layout.course().goal.is_none() {
             return Err(TopologyError::Refused("cannot cancel: no plan is in progress".to_owned()));
         }
-        if is_range_plan(layout) {
-            let reason = "cannot cancel: the running plan only places index ranges and changes no \
-                 member; 'quorate repair pause' stops its transfers";
+        if is_placement_plan(layout) {
+            let reason = "cannot cancel: the running plan only places index ranges or metadata \
+                 voters and changes no member; 'quorate repair pause' stops its transfers";
             return Err(TopologyError::Refused(reason.to_owned()));
         }
         let course = layout.course();

@@ -58,7 +58,7 @@ pub use healing::{
 pub use plan::{DangerPolicy, StageRequest, StagedChange};
 pub use proposal::TopologyError;
 pub use quorate_base::reconfiguration::Reencoder;
-pub use range_planner::{RANGE_PLAN_DESCRIPTION, is_range_plan};
+pub use range_planner::{RANGE_PLAN_DESCRIPTION, is_placement, is_range_plan};
 pub use record::LayoutRow;
 pub use report::{
     CommitInfo, LayoutInfo, MemberInfo, MemberPlan, NodeTransfer, PlanProgress, PlanReport,

@@ -18,7 +18,7 @@ use quorate_cluster::tables::Outcome;
 
 use super::doubling::doubling_advice;
 use super::proposal::TopologyError;
-use super::range_planner::is_range_plan;
+use super::range_planner::is_placement_plan;
 use super::report::{LayoutInfo, MemberPlan, PlanReport};
 use super::review::{check_size, may_store_data, range_moves, reduced_redundancy};
 use super::service::{DEFAULT_REPLICATION_FACTOR, Topology};
@@ -412,7 +412,7 @@ impl Topology {
         }
         if plan.is_cancellation {
             warnings.extend(reduced_redundancy(layout, &plan.target));
-        } else if layout.course().goal.is_some() && !is_range_plan(layout) {
+        } else if layout.course().goal.is_some() && !is_placement_plan(layout) {
             warnings.push("a plan is already in progress; this plan will replace it".to_owned());
         }
         warnings.extend(self.overload_warnings(layout, &plan.target));

@@ -44,6 +44,19 @@ pub fn is_range_plan(layout: &Layout) -> bool {
     layout.course().goal.is_some() && layout.course().history.last().is_some_and(is_range_entry)
 }
 
+/// Returns whether the plan in progress is a [placement](is_placement).
+pub(super) fn is_placement_plan(layout: &Layout) -> bool {
+    let course = layout.course();
+    course.goal.is_some() && course.history.last().is_some_and(|it| is_placement(&it.what))
+}
+
+/// Returns whether a plan with this description only places ranges or voters. Such a plan starts
+/// after all other plans have finished, and any plan may replace it.
+#[must_use]
+pub fn is_placement(description: &[String]) -> bool {
+    description == [RANGE_PLAN_DESCRIPTION] || description == [VOTER_PLAN_DESCRIPTION]
+}
+
 fn is_range_entry(plan: &CommittedPlan) -> bool {
     plan.what == [RANGE_PLAN_DESCRIPTION]
 }

@@ -1,5 +1,7 @@
 //! Tests of the spread of metadata voters over zones.
 
+use std::time::Duration;
+
 use quorate_base::types::Zone;
 use quorate_cluster::membership::facts;
 use quorate_topology::StagedChange;
@@ -72,6 +74,13 @@ fn voters_shrink_only_after_an_upgrade_and_grow_for_a_wide_bucket() {
         assert!(has_voters(5) && warns().await);
 
         announce(facts::CURRENT_REVISION);
+        for _ in 0..2_000 {
+            if harness.layout().course().goal.is_none() {
+                harness.cluster.world().time().sleep(Duration::from_millis(5)).await;
+            }
+        }
+        let refusal = harness.node(1).topology.cancel_plan(&harness.layout()).unwrap_err();
+        assert!(refusal.to_string().contains("only places"), "{refusal}");
         harness.until("the voters are spread", || has_voters(3)).await;
         assert!(!warns().await);
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::catch_up::is_rebalancing;
-use crate::range_planner::is_range_plan;
+use crate::range_planner::is_placement_plan;
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::ring::{Capacity, Layout, Member};
@@ -170,10 +170,10 @@ impl Situation<'_> {
     }
 
     /// Lets a running automatic plan finish first, unless that plan depends on `node`. A plan that
-    /// only places ranges is always replaced, because any client can cause such plans.
+    /// only places ranges or voters is always replaced, because any client can cause such plans.
     fn hold_by_running_plan(&self, node: NodeId) -> Option<Hold> {
         (is_rebalancing(self.layout)
-            && !is_range_plan(self.layout)
+            && !is_placement_plan(self.layout)
             && !guards::plan_involves(self.layout, node))
         .then_some(Hold::AutomaticPlan)
     }
