@@ -15,9 +15,6 @@ use super::{TestCluster, cost_of, key, options, run};
 const SMALL: usize = 2_000;
 const STREAMED: usize = 50_000;
 
-/// The time in which a node notices that another program has used space on a disk.
-const MEASUREMENT_SECONDS: u64 = 3;
-
 /// Runs `test` on nodes whose bay 0 is fast, and whose bay 1 and data directory are regular.
 fn with_media<T>(
     nodes: u8,
@@ -139,7 +136,6 @@ fn a_fast_disk_spills_above_85_percent_and_refills_below_75() {
         let set_usage =
             |percent: u64| it.media_bay(0).set_capacity(it.media_bay(0).used() * 100 / percent);
         set_usage(86);
-        it.sleep(MEASUREMENT_SECONDS).await;
         it.put_both_sizes(bucket).await;
         let spilled = 8 * (SMALL + STREAMED) as u64;
         assert_eq!(it.spilled_bytes(), spilled);
@@ -219,7 +215,6 @@ fn moving_back_reads_only_the_misplaced_extents_even_after_a_restart() {
         with_media(1, Fast, async |it, bucket| {
             it.put(bucket, 100..100 + objects, SMALL).await;
             it.media_bay(0).fill_up();
-            it.sleep(MEASUREMENT_SECONDS).await;
             it.put_both_sizes(bucket).await;
             let waiting = cost_of(it.sleep(40)).await.of("media mover");
             assert_eq!(waiting.index_seeks, 0);

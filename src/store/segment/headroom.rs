@@ -23,12 +23,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use tokio::sync::OwnedMutexGuard;
 
 use super::files::SegmentFiles;
 use crate::disk::DiskSpace;
 use crate::error::StoreError;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{Tasks, log};
+use quorate_base::env::{Tasks, blocking, log};
 
 /// The reserve is capped at the disk size divided by this value, so that a small disk remains
 /// usable.
@@ -86,8 +87,8 @@ pub(super) struct Headroom {
     /// Whether a client's chunk was rejected since the last call of `take_rejection`.
     has_rejected: AtomicBool,
     tasks: Arc<dyn Tasks>,
-    /// Whether a background measurement is in progress.
-    is_measuring: AtomicBool,
+    /// Held during a background measurement, so that a hung disk occupies only one thread.
+    measuring: Arc<tokio::sync::Mutex<()>>,
 }
 
 struct SpaceEstimate {
@@ -119,7 +120,7 @@ impl Headroom {
             estimate,
             has_rejected: AtomicBool::new(false),
             tasks,
-            is_measuring: AtomicBool::new(false),
+            measuring: Arc::default(),
         })
     }
 
@@ -140,15 +141,20 @@ impl Headroom {
         if has_bug("space-measured-inline") {
             drop(self.measure());
         }
-        if self.is_measuring.swap(true, Ordering::AcqRel) {
-            return;
+        if let Ok(guard) = Arc::clone(&self.measuring).try_lock_owned() {
+            self.tasks.run_blocking(Box::new(Arc::clone(self).measurement(guard)));
         }
-        let headroom = Arc::clone(self);
-        self.tasks.run_blocking(Box::new(move || {
-            // If even this call fails, the disk's probe will stop the disk.
-            drop(headroom.measure());
-            headroom.is_measuring.store(false, Ordering::Release);
-        }));
+    }
+
+    /// Waits for a new measurement, which never ends while the disk hangs.
+    pub(super) async fn remeasure(self: &Arc<Self>) {
+        let guard = Arc::clone(&self.measuring).lock_owned().await;
+        blocking(&self.tasks, Arc::clone(self).measurement(guard)).await;
+    }
+
+    fn measurement(self: Arc<Self>, guard: OwnedMutexGuard<()>) -> impl FnOnce() + Send {
+        // If even this call fails, the disk's probe will stop the disk.
+        move || drop((self.measure(), guard))
     }
 
     /// Returns the size of the disk and its estimated free space, including the reserve.

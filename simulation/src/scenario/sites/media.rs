@@ -1,7 +1,5 @@
 //! Fast disks that sometimes fill up, a transition to regular disks, and the audit of both.
 
-use std::time::Duration;
-
 use anyhow::{Context, ensure};
 use quorate_base::types::{Key, Medium};
 use quorate_catalog::CatalogError;
@@ -11,9 +9,6 @@ use super::{BUCKET, Run};
 use crate::disk::SimDisk;
 use crate::entropy::Seed;
 use crate::sites::Deployment;
-
-/// The time within which a node notices that another program has filled its disk.
-const MEASUREMENT_DELAY: Duration = Duration::from_secs(3);
 
 /// Gives all machines a fast disk for `STANDARD`, before their nodes start.
 pub(super) fn add_fast_disks(deployment: &Deployment) {
@@ -51,9 +46,6 @@ impl Run {
         for (number, disk) in (0..).zip(self.fast_disks()) {
             if seed.of("full fast disk").with(number).happens(400) {
                 disk.fill_up();
-                // A write can reach the disk before its node has measured the free space again.
-                let calm_since = &mut self.ledger.borrow_mut().calm_since;
-                *calm_since = calm_since.map(|_| self.now() + MEASUREMENT_DELAY);
             }
         }
     }

@@ -63,7 +63,7 @@ impl Disks {
         payload: Bytes,
     ) -> Result<(), StoreError> {
         let key = FragmentKey { extent, fragment };
-        match self.route(key)? {
+        match self.route(key).await? {
             Route::Rejected(_) => Ok(()),
             route => {
                 self.inner.limit.add(saturating_u64(payload.len()));
@@ -86,7 +86,10 @@ impl Disks {
         record: Bytes,
     ) -> Result<(), StoreError> {
         let key = FragmentKey { extent, fragment };
-        let route = self.end_route(key).map_or_else(|| self.new_route(key), Ok)?;
+        let route = match self.end_route(key) {
+            Some(route) => route,
+            None => self.new_route(key).await?,
+        };
         let log = self.log_of(key, route)?;
         let sealed = log.seal(extent, fragment, chunks, record).await;
         self.note_sealed(key, log.disk());
@@ -114,7 +117,7 @@ impl Disks {
         if let DiskTopology::Single(log) = &self.inner.topology {
             return log.with_source(self.source).put_whole(extent, fragment, chunks, record).await;
         }
-        let first = self.choose_log(extent, bytes, None)?;
+        let first = self.choose_measured_log(extent, bytes).await?;
         let written = first.put_whole(extent, fragment, chunks.clone(), record.clone()).await;
         self.note_sealed(key, first.disk());
         match written {
@@ -195,12 +198,31 @@ impl Disks {
             .ok_or_else(|| self.no_usable_disk_error())
     }
 
+    /// Works like [`Disks::choose_log`], but selects a fast disk only after measuring it. Other
+    /// writers may have filled that disk, and the extent must then spill.
+    async fn choose_measured_log(
+        &self,
+        extent: ExtentId,
+        bytes: u64,
+    ) -> Result<SegmentLog, StoreError> {
+        let mut measured = Vec::new();
+        loop {
+            let log = self.choose_log(extent, bytes, None)?;
+            let may_spill = self.has_both_media() && self.medium_of(log.disk()) == Medium::Fast;
+            if !may_spill || measured.contains(&log.disk()) {
+                return Ok(log);
+            }
+            Box::pin(log.inner.headroom.remeasure()).await;
+            measured.push(log.disk());
+        }
+    }
+
     /// Returns the route of an extent, and creates it for the first chunk.
-    fn route(&self, key: FragmentKey) -> Result<Route, StoreError> {
+    async fn route(&self, key: FragmentKey) -> Result<Route, StoreError> {
         if let Some(route) = self.inner.routes.lock().get(&key) {
             return Ok(route.clone());
         }
-        let new = self.new_route(key)?;
+        let new = self.new_route(key).await?;
         let mut routes = self.inner.routes.lock();
         if routes.len() >= ROUTES_MAX {
             return Err(rejection_error("append", key, "too many extents are being written"));
@@ -208,11 +230,11 @@ impl Disks {
         Ok(routes.entry(key).or_insert(new).clone())
     }
 
-    fn new_route(&self, key: FragmentKey) -> Result<Route, StoreError> {
+    async fn new_route(&self, key: FragmentKey) -> Result<Route, StoreError> {
         // A streamed extent cannot change its disk, so all unfinished extents must fit on that disk.
         let bytes = saturating_u64(self.inner.routes.lock().len() + 1) * STREAMED_BYTES_MAX;
         Ok(match self.inner.limit.check(self.source) {
-            Ok(()) => Route::To(self.choose_log(key.extent, bytes, None)?.disk()),
+            Ok(()) => Route::To(self.choose_measured_log(key.extent, bytes).await?.disk()),
             Err(error) => Route::Rejected(error),
         })
     }
