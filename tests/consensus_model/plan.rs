@@ -215,7 +215,7 @@ pub(crate) struct Plan {
     pub(crate) legacy: bool,
     /// States that must be reachable, so that the plan does not pass vacuously.
     pub(crate) sometimes: Vec<ExpectedState>,
-    /// Whether node 1 coordinates the first operation, and watches for observers of its value (R13).
+    /// Whether node 1 watches for observers of the first operation's blind write (R13).
     pub(crate) watched: bool,
     pub(crate) mutation: Option<Mutation>,
 }

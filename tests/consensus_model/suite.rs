@@ -226,6 +226,19 @@ fn races() -> Vec<Plan> {
                 ],
             )
         },
+        Plan {
+            watched: true,
+            replays: 1,
+            ..plan(
+                "race of watched put, read, blind put, replay",
+                &[watched.reaching(0b011), reader, rival.after(1).reaching(0b011)],
+            )
+        },
+        Plan {
+            watched: true,
+            delayed: true,
+            ..plan("race of watched put, blind put, delayed", &[watched, rival.reaching(0b011)])
+        },
         plan("race of blind puts", &[watched.reaching(0b011), rival]),
         Plan {
             watched: true,

@@ -132,7 +132,7 @@ pub(crate) struct ModelState {
     /// the first of them is explored.
     touched: u8,
     replays: u8,
-    /// Whether node 1 has shown its value to another operation while the first operation ran.
+    /// Whether node 1 has shown the first operation's blind write to another operation.
     observed: bool,
     verified: bool,
     wiped: bool,
@@ -210,7 +210,9 @@ impl Plan {
 
     /// Records that a node showed its value to an operation.
     fn observe(&self, state: &mut ModelState, op: usize, name: u8) {
+        let held = state.nodes[0].acceptor.accepted().map(|it| it.ballot);
         state.observed |= self.watched
+            && held.is_some_and(|it| it == self.ballot(0, 0, it.time.0))
             && (name == 1 && op != 0)
             && matches!(state.clients[0].stage, Stage::Running { .. })
             && !self.has_fault(Mutation::ObserverOverlooked);

@@ -9,8 +9,9 @@ use quorate_cluster::tables::Level;
 use quorate_jepsen::checker::register::Action;
 use quorate_jepsen::checker::search::{Operation, SearchOutcome};
 use quorate_registry::Versioning;
+use quorate_simulation::cluster::ClusterOptions;
 
-use crate::strong::harness::{TestCluster, id, with_cluster};
+use crate::strong::harness::{TestCluster, id, with_cluster, with_options};
 use crate::strong::races::History;
 
 /// Ways in which the third node falls silent for at least one of the other nodes.
@@ -104,6 +105,28 @@ fn race_at_the_moment_of_a_failure_ends_within_a_few_round_trips() {
             assert!(matches!(results, (Ok(_), Ok(_))), "seed {seed}: {results:?}");
             let elapsed = harness.cluster.world().time().elapsed() - started;
             assert!(elapsed < Duration::from_millis(200), "seed {seed}: {elapsed:?}");
+        });
+    }
+}
+
+#[test]
+fn gateways_without_a_replica_resolve_a_race_at_the_moment_of_a_failure() {
+    for (seed, fault) in (190..).zip(FAULTS[2..].repeat(2)) {
+        let options = ClusterOptions { nodes: 5, gateways: 2, ..<_>::default() };
+        with_options(options, seed, Level::Strong, |harness| async move {
+            harness.sleep(5).await;
+            // The two remaining replicas receive the writes in opposite orders.
+            let network = harness.cluster.world().network();
+            let slow = || network.usual_quality().slow(Duration::from_millis(20));
+            network.set_quality(id(4), id(2), slow());
+            network.set_quality(id(5), id(1), slow());
+            fault(&harness);
+            let put =
+                async |via| Box::pin(harness.put(via, "k", "text", WriteCondition::Always)).await;
+
+            let results = join(put(4), put(5)).await;
+
+            assert!(matches!(results, (Ok(_), Ok(_))), "seed {seed}: {results:?}");
         });
     }
 }

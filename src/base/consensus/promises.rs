@@ -105,7 +105,7 @@ pub(super) struct Promises<V> {
     pub(super) accepted: AcceptedValues<V>,
     /// Each node's evidence about the operation's earlier attempts.
     evidence_by_node: BTreeMap<NodeId, AttemptReport>,
-    /// A node that showed its value to no other operation between the first attempt and its promise.
+    /// A node that showed the first attempt to no other operation.
     pub(super) unobserved: Option<NodeId>,
 }
 

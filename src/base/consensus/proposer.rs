@@ -259,8 +259,8 @@ where
         }
     }
 
-    /// Records that `node`, whose promise is handled next, has shown its value to no other operation
-    /// since before this operation's blind write (R13).
+    /// Records that `node`, whose promise is handled next, has shown this operation's blind write to
+    /// no other operation (R13).
     #[doc(hidden)]
     pub fn record_unobserved(&mut self, node: NodeId) {
         if let (Phase::Preparing(round), Intent::Write(_)) = (&mut self.phase, &self.intent) {

@@ -92,8 +92,8 @@ pub(super) struct ProposerDriver {
     /// The replicas whose latest response was a promise, an acceptance or a preemption, with the
     /// sequence number of its request.
     pub(super) voting: BTreeMap<NodeId, u32>,
-    /// The mark of the local replica's observers from before the blind write, if one was sent.
-    pub(super) observer_mark: Option<u64>,
+    /// The ballot of the last `Accept` that was sent without a prepare phase.
+    pub(super) blind_ballot: Option<Ballot>,
     /// The number of times that the replicas were asked again about an unclear outcome.
     pub(super) inquiries: u32,
     /// The last replica that rejected a request outside the protocol, and its reason, such as a
@@ -133,8 +133,10 @@ impl ProposerDriver {
             let timer = coordinator.time_request(to, RequestKind::Write);
             let reply = coordinator.call_replica_by(route, to, &vote, inline).await;
             let reply = timer.stop(reply, |it| matches!(it, Ok((ReplicaReply::Voted { .. }, _))));
+            let mut unobserved = None;
             let result = match reply {
-                Ok((ReplicaReply::Voted { answer }, inline)) => {
+                Ok((ReplicaReply::Voted { answer, unobserved: ballot }, inline)) => {
+                    unobserved = ballot;
                     decode_response(&*schema, *answer, inline).unwrap_or_else(|error| {
                         VoteResult::Unknown(FailureCause::Failed(error.to_string()))
                     })
@@ -142,7 +144,7 @@ impl ProposerDriver {
                 Ok((other, _)) => VoteResult::NotDelivered(FailureCause::Rejected(other.reason())),
                 Err(error) => classify_failure(error),
             };
-            VoteResponse { from: to, request, result }
+            VoteResponse { from: to, request, result, unobserved }
         }
         .boxed()
     }
@@ -267,7 +269,7 @@ impl ProposerDriver {
                     && self.can_all_vote()
                     && !self.risks_unclear_race() =>
             {
-                self.observer_mark = Some(self.coordinator.observers.mark(&self.row));
+                self.blind_ballot = Some(ballot);
                 self.proposer.write_blind(ballot)
             }
             _ => self.proposer.prepare(ballot),
@@ -419,7 +421,7 @@ impl ProposerDriver {
         self.advance_offer(&response);
         self.shorten_timeout(&response);
         self.report_unobserved(&response);
-        let VoteResponse { from, request, result: reply } = response;
+        let VoteResponse { from, request, result: reply, .. } = response;
         let is_current = request == self.request_number;
         self.voting.remove(&from);
         match reply {

@@ -175,7 +175,7 @@ impl Coordinator {
             own_record: None,
             accepted: BTreeSet::new(),
             voting: BTreeMap::new(),
-            observer_mark: None,
+            blind_ballot: None,
             inquiries: 0,
             objection: None,
             objectors: BTreeSet::new(),

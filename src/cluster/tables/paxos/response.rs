@@ -27,6 +27,8 @@ pub(super) struct VoteResponse {
     pub(super) from: NodeId,
     pub(super) request: u32,
     pub(super) result: VoteResult,
+    /// The ballot of an attempt whose value the replica has replaced unobserved (R13).
+    pub(super) unobserved: Option<Box<Ballot>>,
 }
 
 impl VoteResponse {

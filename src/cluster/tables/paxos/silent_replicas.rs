@@ -36,19 +36,18 @@ impl ProposerDriver {
         let spare = self.plan.owners.len().saturating_sub(self.plan.writes());
         let can_rely_on_r13 = spare == 1
             && self.plan.is_owner(coordinator.context.node)
-            && !coordinator.observers.is_recent(&self.row)
+            && !coordinator.replica.observers.is_recent(&self.row)
             && !coordinator.expects_races();
         !can_rely_on_r13
             && (1..=spare).contains(&self.silent_replicas().count())
             && !has_bug("blind-write-despite-silence")
     }
 
-    /// Informs the proposer if `response` is a local promise to which R13 applies.
+    /// Informs the proposer if `response` is a promise to which R13 applies.
     pub(super) fn report_unobserved(&mut self, response: &VoteResponse) {
-        let observers = &self.coordinator.observers;
-        if (response.from, response.request) == (self.coordinator.context.node, self.request_number)
+        if response.request == self.request_number
             && response.accepted_ballot().is_some()
-            && self.observer_mark.is_some_and(|mark| !observers.any_since(&self.row, mark))
+            && response.unobserved.as_deref().is_some_and(|it| Some(*it) == self.blind_ballot)
             && !has_bug("unobserved-write-stays-unknown")
         {
             self.proposer.record_unobserved(response.from);

@@ -16,7 +16,6 @@ mod forward;
 mod inspect;
 pub(super) mod level;
 pub(super) mod message;
-mod observers;
 pub(super) mod plan;
 mod read;
 mod read_repair;
@@ -65,7 +64,6 @@ use crate::tables::replica::node_context::NodeContext;
 use plan::PeerView;
 
 use forward::LastResponses;
-use observers::Observers;
 use response_times::ResponseTimes;
 use retry::EpochMismatchCounter;
 
@@ -152,7 +150,6 @@ pub struct CoordinatorState {
     pub(in crate::tables) hint_ledger: Arc<HintLedger>,
     /// The partitions whose replicas may have diverged.
     pub(in crate::tables) diverged: Arc<DivergedPartitions>,
-    pub(in crate::tables) observers: Observers,
     response_times: ResponseTimes,
     /// The time of each peer's last response.
     last_responses: Arc<LastResponses>,
@@ -200,7 +197,6 @@ impl QuorumCoordinator {
             background_permits: Arc::new(Semaphore::new(LATE_WRITES_MAX)),
             repair_permits: Arc::new(Semaphore::new(REPAIRS_MAX)),
             hint_ledger,
-            observers: Observers::new(),
             response_times: ResponseTimes::default(),
             last_responses: Arc::default(),
             epoch_mismatches: Arc::default(),

@@ -62,7 +62,6 @@ impl QuorumCoordinator {
         request: ReplicaRequest,
         attachment: Bytes,
     ) -> Result<(ReplicaReply, Bytes), HandlerError> {
-        let _observation = self.observers.begin(&request, self.context.node);
         Ok(match request {
             ReplicaRequest::Write { layout, row, n, purpose, record } => {
                 let row = row.key();
@@ -132,7 +131,11 @@ impl QuorumCoordinator {
     ) -> Result<(ReplicaReply, Bytes), HandlerError> {
         let (table, partition) = (vote_request.row.table, vote_request.partition);
         match self.replica.vote(vote_request).await {
-            Ok(vote) => Ok((ReplicaReply::Voted { answer: Box::new(vote.answer) }, vote.inline)),
+            Ok(vote) => {
+                let unobserved = self.replica.observers.unobserved_attempt(vote_request.ask);
+                let (answer, unobserved) = (Box::new(vote.answer), unobserved.map(Box::new));
+                Ok((ReplicaReply::Voted { answer, unobserved }, vote.inline))
+            }
             Err(ReplicationError::Moved) => {
                 Ok((self.stale_layout_reply(table, partition), Bytes::new()))
             }
@@ -223,6 +226,7 @@ impl QuorumCoordinator {
         partition: Partition,
         want: ReadDetail,
     ) -> (ReplicaReply, Bytes) {
+        let _observation = self.replica.observers.observe(&row.sort);
         match self.replica.fetch_verified(row, partition, want).await {
             Ok(contents) if want == ReadDetail::Digest => {
                 let digest = optional_digest(contents.record.as_ref());
@@ -288,7 +292,7 @@ impl QuorumCoordinator {
         }
         let busy = |error: ReplicationError| ReplicaReply::Busy { reason: error.to_string() };
         self.wait_until_scan_trusted(&scan).await.map_err(busy)?;
-        let _observations = self.observers.begin_scan(&scan);
+        let _observations = self.replica.observers.observe_scan(&scan);
         let scanned = self.replica.scan(locations, scan).await;
         scanned.map_err(|error| ReplicaReply::Damaged { reason: error.to_string() })
     }

@@ -38,6 +38,7 @@ use super::table::{
     InlineSource, MergeEffect, RecordInfo, Schema, TableId, Tables, VersionedRecord,
 };
 use super::version::Version;
+use super::votes::observers::Observers;
 use super::votes::voter_state::VoterState;
 
 /// The node-local key that stores the highest HLC time assigned by this node.
@@ -87,6 +88,7 @@ pub struct Replica {
     pub(in crate::tables) contested_rows: RepairQueue<ContestedRow>,
     /// The partitions that have changed since this node started.
     pub(in crate::tables) activity: Activity,
+    pub(in crate::tables) observers: Observers,
 }
 
 /// Returns the hash that identifies a row in this node's actor table.
@@ -162,6 +164,7 @@ impl Replica {
             damage,
             contested_rows,
             activity: Activity::default(),
+            observers: Observers::new(),
         })
     }
 

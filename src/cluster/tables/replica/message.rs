@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::causality::HybridTime;
-use quorate_base::consensus::VoterConfigNumber;
+use quorate_base::consensus::{Ballot, VoterConfigNumber};
 use quorate_base::ring::Epoch;
 use quorate_base::types::NodeId;
 use quorate_network::net::ServiceId;
@@ -126,7 +126,12 @@ pub(crate) enum ReplicaReply {
     /// Scan results, which are encoded in the attachment.
     Rows,
     /// A Paxos vote. The attachment holds the inline bytes.
-    Voted { answer: Box<PaxosResponse> },
+    Voted {
+        answer: Box<PaxosResponse>,
+        /// The operation's first ballot, if the replica replaced its value unobserved (R13).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        unobserved: Option<Box<Ballot>>,
+    },
     /// The highest voter configuration number that this node knew before the request.
     Electorate { known: VoterConfigNumber },
     /// Hint statistics for each target replica.

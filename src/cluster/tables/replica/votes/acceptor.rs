@@ -89,6 +89,8 @@ pub(crate) struct VoteOutcome {
     pub(crate) held_ballot: Option<Ballot>,
     /// The stored form of the proposed record, if this node now holds it.
     stored_record: Option<Bytes>,
+    /// The ballot of the value that the vote has replaced.
+    replaced: Option<Ballot>,
 }
 
 /// A vote request together with the state read under the row lock.
@@ -191,15 +193,13 @@ impl Replica {
                 let rejection = AcceptorRejection { of, why: RejectionReason::Abstains };
                 let objection = Some(Objection::Full(path.display().to_string()));
                 let answer = PaxosResponse::Refused { refusal: rejection, objection };
-                Ok(VoteOutcome {
-                    answer,
-                    inline: Bytes::new(),
-                    held_ballot: None,
-                    stored_record: None,
-                })
+                Ok(unchanged(answer, None).outcome)
             }
             (cast, _) => {
                 let vote = cast??;
+                if let Some(ballot) = vote.replaced {
+                    self.observers.record_replacement(vote_request.row, ballot);
+                }
                 probe::crash_point("vote durable, response not sent");
                 if is_planted(Mutation::ActOnVotes) {
                     self.notify(vote_request.row, vote.stored_record.clone()).await?;
@@ -218,7 +218,7 @@ impl Replica {
         never_accepted: &mut bool,
     ) -> Result<RowUpdate<VoteOutcome>, ReplicationError> {
         let LockedVote { vote_request, proposed, .. } = *locked;
-        let VoteRequest { row, partition, epoch, .. } = *vote_request;
+        let VoteRequest { row, partition, epoch, ask, .. } = *vote_request;
         self.standings().check_epoch(row.table, partition, epoch)?;
         let acceptor = self.acceptor(locked, stored.as_ref());
         if self.declines_offer(locked, acceptor.as_ref().ok()) {
@@ -250,11 +250,9 @@ impl Replica {
                 }
             }
         }
-        let (answer, changed) = match acceptor.handle(
-            &ProductionRules,
-            &locked.vote_state,
-            AcceptorRequest { electorate, request },
-        ) {
+        let request = AcceptorRequest { electorate, request };
+        let (answer, stores) = match acceptor.handle(&ProductionRules, &locked.vote_state, request)
+        {
             Effect::Answer(answer) => (answer, false),
             Effect::StoreThenAnswer(answer) => (answer, true),
         };
@@ -275,7 +273,7 @@ impl Replica {
         let depends_on_promise = claims_never_accepted(&answer) && stored.is_some();
         // A node that cannot vote still learns decisions.
         let learned_decision = last_decided != stored_decision;
-        if changed
+        if stores
             || learned_decision
             || depends_on_promise
             || matches!(answer, AcceptorResponse::Accepted { .. })
@@ -286,7 +284,9 @@ impl Replica {
             batch = Batch::new();
         }
         let (answer, inline) = encode_answer(answer, None);
-        Ok(RowUpdate { batch, outcome: VoteOutcome { answer, inline, held_ballot, stored_record } })
+        let replaced = self.observers.record_vote((row, ask), &answer, (before, held_ballot));
+        let outcome = VoteOutcome { answer, inline, held_ballot, stored_record, replaced };
+        Ok(RowUpdate { batch, outcome })
     }
 
     /// Returns whether the request is an offer that this node cannot confirm (rule 15). An offer
@@ -509,7 +509,8 @@ const fn claims_never_accepted(response: &AcceptorResponse<Value>) -> bool {
 }
 
 fn unchanged(answer: PaxosResponse, held_ballot: Option<Ballot>) -> RowUpdate<VoteOutcome> {
-    let vote = VoteOutcome { answer, inline: Bytes::new(), held_ballot, stored_record: None };
+    let inline = Bytes::new();
+    let vote = VoteOutcome { answer, inline, held_ballot, stored_record: None, replaced: None };
     RowUpdate { batch: Batch::new(), outcome: vote }
 }
 

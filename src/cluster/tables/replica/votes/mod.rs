@@ -21,6 +21,7 @@ mod idle_promises;
 pub(in crate::tables) mod learner;
 pub(in crate::tables) mod maintenance;
 pub(in crate::tables) mod message;
+pub(in crate::tables) mod observers;
 pub(in crate::tables) mod promise_transfer;
 pub(in crate::tables) mod value;
 pub(in crate::tables) mod voter_state;
