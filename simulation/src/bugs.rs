@@ -489,6 +489,11 @@ pub const NAMED: &[Bug] = &[
         "a PUT that loses a race fails",
     ),
     test(
+        ("new-voters-end-write", "A write gives up when the voter configuration changes."),
+        ("strong", "silent_replica::write_continues_in_a_new_voter_configuration"),
+        "a PUT fails while another node regains its vote",
+    ),
+    test(
         ("timeouts-ignore-round-trips", "Timeouts keep their initial values."),
         ("strong", "silent_replica::race_at_the_moment_of_a_failure_ends_within_a_few_round_trips"),
         "a race takes many round trips",

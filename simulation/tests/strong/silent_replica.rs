@@ -175,3 +175,25 @@ fn write_that_was_read_and_overwritten_is_not_repeated() {
         assert_eq!(harness.text(2, "k").await.as_deref(), Some("second"), "{first:?}");
     });
 }
+
+#[test]
+fn write_continues_in_a_new_voter_configuration() {
+    with_cluster(181, Level::Strong, |harness| async move {
+        harness.sleep(5).await;
+        let (network, node) = (harness.cluster.world().network(), harness.node(2));
+        for peer in [2, 3] {
+            let slow = network.usual_quality().slow(Duration::from_millis(50));
+            network.set_quality(id(1), id(peer), slow);
+        }
+        for millis in (0..300).step_by(20) {
+            let write = async {
+                pause(&harness, millis).await;
+                Box::pin(harness.put(1, "k", "text", WriteCondition::Always)).await
+            };
+
+            let results = join(write, Box::pin(node.coordinator.begin_electorate())).await;
+
+            assert!(matches!(results, (Ok(_), Ok(_))), "after {millis} ms: {results:?}");
+        }
+    });
+}

@@ -27,7 +27,7 @@ use quorate_base::consensus::{
     AcceptorRejection, AcceptorRequest, AcceptorResponse, Backoff, Ballot, Outcome, Proposer,
     RejectionReason, Request, RetryMode, Step, VoterConfig, VoterConfigNumber,
 };
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
 use quorate_base::env::{FutureSet, Monotonic, deadline_in, log, metrics, probe};
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
 
@@ -202,9 +202,30 @@ impl ProposerDriver {
                     *turn = None;
                     Box::pin(self.inquire_again()).await
                 }
+                Step::Done(Outcome::Unknown) if self.may_follow_voters(deadline) => {
+                    Box::pin(self.follow_voters()).await
+                }
                 Step::Done(outcome) => return Ok(outcome),
             };
         }
+    }
+
+    /// Returns whether a new voter configuration has interrupted the operation, and time remains.
+    fn may_follow_voters(&self, deadline: Monotonic) -> bool {
+        self.newer_config > Some(self.proposer.electorate().number())
+            && !self.is_declined()
+            && self.coordinator.context.clock.monotonic() < deadline
+            && !has_bug("new-voters-end-write")
+    }
+
+    /// Continues in the newer voter configuration, which may prove that the write took effect (R10).
+    async fn follow_voters(&mut self) -> Step<Value> {
+        let Some(number) = self.newer_config.take() else { return Step::Done(Outcome::Unknown) };
+        if self.coordinator.replica.electorates().follow(number).await.is_err() {
+            return Step::Done(Outcome::Unknown);
+        }
+        let retry_mode = self.continue_with(self.plan.clone());
+        self.start_attempt(self.last_ballot_time, retry_mode)
     }
 
     /// Switches to the row's current replica set if it has changed since the operation started.
@@ -215,14 +236,19 @@ impl ProposerDriver {
             return Ok(None);
         }
         probe::sometimes("a Paxos operation continues on a new replica set");
+        Ok(Some(self.continue_with(plan)))
+    }
+
+    /// Switches to the replicas of `plan` and to this node's current voter configuration.
+    fn continue_with(&mut self, plan: ReplicaPlan) -> RetryMode {
         let number = self.coordinator.replica.electorates().voting();
         let voter_config = VoterConfig::new(number, plan.owners.iter().copied().collect());
-        // Responses from the previous replica set no longer count.
+        // Responses from the previous voters no longer count.
         self.responses = FutureSet::new();
         self.request_number += 1;
         (self.plan, self.accepted) = (plan, BTreeSet::new());
         self.voting.clear();
-        Ok(Some(self.proposer.go_on(Arc::new(voter_config))))
+        self.proposer.go_on(Arc::new(voter_config))
     }
 
     /// Returns whether a retry would be rejected for the same reason. If one replica has accepted
@@ -285,11 +311,14 @@ impl ProposerDriver {
         self.coordinator.paxos_state.registry_sync.is_current(self.plan.owners.len(), now)
     }
 
-    /// Sends a request to every replica exactly once (R1).
+    /// Sends a request to each replica at most once (R1).
     fn send(&mut self, proposal: &AcceptorRequest<Value>) -> Result<(), ReplicationError> {
         let (body, inline) = self.begin_request(proposal)?;
         for &replica in &self.plan.owners {
-            self.responses.push(self.vote_of(replica, body.clone(), inline.clone()));
+            self.responses.push(match self.skip_if_down(replica) {
+                Some(skipped) => std::future::ready(skipped).boxed(),
+                None => self.vote_of(replica, body.clone(), inline.clone()),
+            });
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use quorate_base::consensus::{
 };
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in};
-use quorate_base::types::NodeId;
+use quorate_base::types::{FailureCause, NodeId};
 
 use super::driver::ProposerDriver;
 use super::response::{VoteResponse, VoteResult};
@@ -27,6 +27,23 @@ const INQUIRIES_MAX: u32 = 3;
 impl ProposerDriver {
     pub(super) fn silent_replicas(&self) -> impl Iterator<Item = NodeId> {
         self.plan.owners.iter().copied().filter(|node| self.coordinator.is_silent(*node))
+    }
+
+    /// Returns whether the replicas that are not silent are too few for a quorum.
+    pub(super) fn is_cut_off(&self) -> bool {
+        self.silent_replicas().count() + self.plan.writes() > self.plan.owners.len()
+    }
+
+    /// Returns the result of not sending the current `Accept` to `replica`, if that replica is down
+    /// and not needed. An unanswered `Accept` would rule out the proof that R2 requires.
+    pub(super) fn skip_if_down(&self, replica: NodeId) -> Option<VoteResponse> {
+        let is_skipped = !(self.is_preparing
+            || self.coordinator.is_live(replica)
+            || self.coordinator.peers.is_connected(replica)
+            || self.voting.contains_key(&replica)
+            || self.is_cut_off());
+        let (request, result) = (self.request_number, VoteResult::NotDelivered(FailureCause::Down));
+        is_skipped.then_some(VoteResponse { from: replica, request, result, unobserved: None })
     }
 
     /// Returns whether a minority of the replicas is silent, and a blind write might lose a race that
