@@ -197,3 +197,20 @@ fn write_continues_in_a_new_voter_configuration() {
         }
     });
 }
+
+#[test]
+fn silent_majority_is_not_reported_as_a_race() {
+    for via in [1, 2] {
+        with_cluster(182, Level::Strong, |harness| async move {
+            harness.sleep(5).await;
+            for number in [2, 3] {
+                harness.cluster.world().slow_disk(id(number), Duration::from_secs(3_600));
+            }
+            for name in ["a", "b", "c"] {
+                let written =
+                    Box::pin(harness.put(via, name, "text", WriteCondition::Absent)).await;
+                assert!(matches!(written, Err(CatalogError::Unavailable { .. })), "{written:?}");
+            }
+        });
+    }
+}

@@ -69,7 +69,9 @@ impl ProposerDriver {
         let lost_race =
             self.was_preempted && has_majority && !is_declined && self.newer_config.is_none();
         let may_repeat = lost_race && !has_bug("lost-race-blames-failed-replica");
-        if outcome == Certainty::None && (self.reasons.is_empty() || may_repeat) {
+        // Requests that are still unanswered have left no reason, but they are not a race either.
+        let has_no_other_cause = self.reasons.is_empty() && (has_majority || !self.is_cut_off());
+        if outcome == Certainty::None && (has_no_other_cause || may_repeat) {
             return ReplicationError::Overtaken;
         }
         self.reasons.append(&mut self.coordinator.abstentions(&self.plan.owners).1);
