@@ -30,6 +30,7 @@ use quorate_base::types::{FailureCause, NodeId};
 use quorate_network::net::Message;
 
 use super::QuorumCoordinator;
+use super::response_times::RequestKind;
 use super::write::{NewWrite, WriteReceipt};
 
 /// The delay between probes to successive candidates.
@@ -67,12 +68,13 @@ pub(super) enum WriteAttempt {
 
 impl QuorumCoordinator {
     /// Moves a responsive node to the front of `candidates`. No probe is sent if the first
-    /// candidate has responded recently.
+    /// candidate has responded recently, and no response from it is overdue.
     pub(super) async fn prefer_responsive(&self, plan: &ReplicaPlan, candidates: &mut [NodeId]) {
         let Some(&first) = candidates.first() else { return };
         let (me, now) = (self.context.node, self.context.clock.monotonic());
         let is_recent = |responded_at: Monotonic| now.since(responded_at) < self.timeouts.silent;
-        if first == me || self.last_responses.last(first).is_some_and(is_recent) {
+        let responds = || self.last_responses.last(first).is_some_and(is_recent);
+        if first == me || (responds() && !self.is_silent(first)) {
             return;
         }
         // Never prefer a fallback node to a replica.
@@ -132,8 +134,9 @@ impl QuorumCoordinator {
             .map_err(|error| ReplicationError::Damaged(error.to_string()))?
             .into();
         let message = Message { body, attachment: write.inline.clone() };
+        let timer = self.time_request(node, RequestKind::Write);
         let result = self.transport.call(node, COORDINATE_SERVICE, message, self.deadline()).await;
-        match result {
+        match timer.stop(result, Result::is_ok) {
             Ok(response) => {
                 self.last_responses.record(node, self.context.clock.monotonic());
                 self.decode_forward_reply(plan, &response.body)
