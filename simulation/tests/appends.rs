@@ -349,3 +349,21 @@ fn an_append_follows_a_body_that_is_packed_and_reencoded() {
         assert!(contents(&neighbour.unwrap()).await == record("1", 64 << 10));
     });
 }
+
+#[test]
+fn append_outlasts_a_change_of_the_bucket() {
+    run(40, ClusterOptions::default(), async |harness| {
+        let (node, stale) = (harness.cluster.node(World::node_id(1)).unwrap(), &harness.bucket);
+        let (key, mut body) = (Key::new("changed".to_owned()).unwrap(), ReadyBody::new("first "));
+        let (new, always) = (NewObject::default(), WriteCondition::Always);
+        node.catalog.put_object(stale, key.clone(), new, always, &mut body).await.unwrap();
+        let target = node.catalog.append_target(stale, &key).await.unwrap().unwrap();
+        let strict = node.registry().set_level(stale, Level::Strict).await.unwrap();
+        let fresh = node.registry().set_level(&strict, Level::Strong).await.unwrap();
+
+        append_to(&node, stale, target, "second".into()).await.unwrap();
+
+        let reader = node.catalog.get_object(&fresh, &key, None).await.unwrap();
+        assert_eq!(contents(&reader).await, b"first second");
+    });
+}

@@ -34,23 +34,28 @@ impl Catalog {
         if bucket.level != Level::Strong {
             return boxed_future(|| self.read_then_write(bucket, key, &*update, started_at)).await;
         }
-        if bucket.is_versioned() {
-            return boxed_future(|| self.add_version(bucket, key, update, started_at)).await;
-        }
-        match self.update_object_row(bucket, key, Arc::clone(&update), started_at).await {
-            Err(CatalogError::BucketChanging) => {
-                let fresh = boxed_future(|| self.registry.refresh_bucket(bucket)).await?;
-                if fresh.level != Level::Strong {
-                    return Err(CatalogError::BucketChanging);
-                }
-                if fresh.is_versioned() {
-                    return boxed_future(|| self.add_version(&fresh, key, update, started_at))
-                        .await;
-                }
-                self.update_object_row(&fresh, key, update, started_at).await
+        let mut fresh = None::<BucketRecord>;
+        loop {
+            let bucket = fresh.as_ref().unwrap_or(bucket);
+            if bucket.is_versioned() {
+                return boxed_future(|| self.add_version(bucket, key, update, started_at)).await;
             }
-            result => result,
+            match self.update_object_row(bucket, key, Arc::clone(&update), started_at).await {
+                Err(CatalogError::BucketChanging) => {}
+                result => return result,
+            }
+            fresh = Some(self.refresh_strong_bucket(bucket).await?);
         }
+    }
+
+    /// Returns the record of a bucket that has changed under a write, if it is still `strong`. Each
+    /// call needs a further change, so a write can be repeated until this call fails.
+    pub(super) async fn refresh_strong_bucket(
+        &self,
+        bucket: &BucketRecord,
+    ) -> Result<BucketRecord, CatalogError> {
+        let fresh = boxed_future(|| self.registry.refresh_bucket(bucket)).await?;
+        if fresh.level == Level::Strong { Ok(fresh) } else { Err(CatalogError::BucketChanging) }
     }
 
     /// Replaces the object record with the result of `update`, which reuses the current data.

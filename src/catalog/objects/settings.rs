@@ -52,16 +52,15 @@ impl Catalog {
         change: Arc<UpdateObjectFn>,
     ) -> Result<PutReceipt, CatalogError> {
         self.fetch_from_origin(bucket, key).await?;
-        match self.try_update_metadata(bucket, key, version, Arc::clone(&change)).await {
-            // The bucket may have become versioned, which requires a different update path.
-            Err(CatalogError::BucketChanging) if bucket.level == Level::Strong => {
-                let fresh = self.registry.refresh_bucket(bucket).await?;
-                if fresh.level != Level::Strong {
-                    return Err(CatalogError::BucketChanging);
-                }
-                self.try_update_metadata(&fresh, key, version, change).await
+        let mut fresh = None::<BucketRecord>;
+        loop {
+            let bucket = fresh.as_ref().unwrap_or(bucket);
+            match self.try_update_metadata(bucket, key, version, Arc::clone(&change)).await {
+                // The bucket may have become versioned, which requires a different update path.
+                Err(CatalogError::BucketChanging) if bucket.level == Level::Strong => {}
+                changed => return changed,
             }
-            changed => changed,
+            fresh = Some(self.refresh_strong_bucket(bucket).await?);
         }
     }
 

@@ -252,7 +252,7 @@ impl Catalog {
     }
 
     /// Builds the new body and commits it. Repeats both steps if only the location of the object's
-    /// data has changed.
+    /// data, or a setting of the bucket, has changed.
     async fn commit_append(
         &self,
         bucket: &BucketRecord,
@@ -265,8 +265,9 @@ impl Catalog {
         if !matches!(data.body_location, BodyLocation::Inline { .. }) {
             base = self.reread_append_target(bucket, &base, condition).await?;
         }
-        let mut deadline = None;
+        let (mut deadline, mut fresh) = (None, None::<BucketRecord>);
         loop {
+            let bucket = fresh.as_ref().unwrap_or(bucket);
             let (key, class) = (&base.head.key, base.object.class);
             let params = self.extent_write_params_for_class(class, bucket, key, started_at)?;
             let (body, inline) = Box::pin(self.extend_body(bucket, params, &base, data)).await?;
@@ -288,11 +289,20 @@ impl Catalog {
                 let (object, inline) = (Some(object), inline.clone());
                 Ok(RecordUpdate { object, inline, ..RecordUpdate::default() })
             };
-            match self.update_in_place(bucket, key, Arc::new(update), started_at).await {
-                Err(CatalogError::ConditionFailed) => {}
+            let result = self.update_in_place(bucket, key, Arc::new(update), started_at).await;
+            match result {
+                Err(CatalogError::ConditionFailed) => {
+                    base = self.reread_append_target(bucket, &base, condition).await?;
+                }
+                Err(CatalogError::BucketChanging) => {
+                    let changed = self.refresh_strong_bucket(bucket).await?;
+                    if changed.is_versioned() {
+                        return Err(CatalogError::BucketChanging.into());
+                    }
+                    fresh = Some(changed);
+                }
                 result => return Ok(result?),
             }
-            base = self.reread_append_target(bucket, &base, condition).await?;
         }
     }
 
