@@ -1,6 +1,8 @@
 //! An import that runs during an incident. It has its own bucket, because a bucket with copies
 //! cannot import.
 
+use std::time::Duration;
+
 use anyhow::{Context, ensure};
 use http::Method;
 
@@ -14,6 +16,8 @@ use crate::sites::Site;
 
 /// The bucket of the first site that imports during the first round.
 pub(super) const INCOMING: &str = "incoming";
+/// The time after which the operator repeats the request to finish, which restarts the comparison.
+const COMPARISON_TIME: Duration = Duration::from_secs(5);
 
 fn is_importing(site: &Site, bucket: &str) -> anyhow::Result<bool> {
     let bucket = site.node()?.registry().bucket(bucket).context("no bucket")?;
@@ -37,8 +41,11 @@ impl Run {
             let bucket = services.node().registry().bucket(name).context("no bucket")?;
             let requested =
                 services.importer().context("no importer")?.finish(&bucket).await.map(drop);
-            ensure!(!is_importing(site, name)?, "I8: still importing: {requested:?}");
-            Ok(())
+            let has_ended = async || {
+                ensure!(!is_importing(site, name)?, "I8: still importing: {requested:?}");
+                Ok(())
+            };
+            self.deployment.eventually(COMPARISON_TIME, has_ended).await
         };
         self.deployment.eventually(SETTLE_TIMEOUT, finish).await
     }
