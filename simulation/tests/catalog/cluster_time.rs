@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_admin::admin_api::HealthLevel;
 use quorate_base::types::Key;
 use quorate_catalog::{CatalogError, DeletionRequest, KvChange, KvWrite};
 use quorate_cluster::membership::TimeFault;
@@ -164,6 +165,7 @@ fn node_that_boots_alone_stores_no_wrong_date() {
             harness.jump(3, -error);
             let accepted = put(&harness.node(3), &bucket, "k", 10).await.unwrap();
             harness.assert_is_now(accepted.head.modified.0);
+            harness.assert_is_now(harness.node(3).coordinator.context().now().millis());
         }
     });
 }
@@ -344,4 +346,45 @@ fn sole_node_pauses_deletions_after_a_jump() {
         harness.sleep(4).await;
         assert!(!harness.has_lease(1, &bucket).await.unwrap());
     });
+}
+
+#[test]
+fn paused_sole_node_acknowledges_no_increment_that_would_vanish() {
+    with_cluster(1, 14, |harness| async move {
+        let buckets = [harness.bucket(Level::Strict).await, harness.guarded_bucket().await];
+        let (node, name) = (harness.node(1), key("lease"));
+        for bucket in buckets {
+            let increment = KvWrite::new(KvChange::Increment(1), bucket.level);
+            let mut expiring = increment.clone();
+            expiring.ttl = Some(Duration::from_secs(60));
+            node.catalog.kv().write(&bucket, &name, expiring).await.unwrap();
+            harness.jump(1, HOUR);
+
+            let written = node.catalog.kv().write(&bucket, &name, increment).await;
+
+            node.membership.accept_system_clock().await.unwrap();
+            assert_eq!(harness.has_lease(1, &bucket).await.unwrap(), written.is_ok());
+        }
+    });
+}
+
+#[test]
+fn two_nodes_write_after_a_power_failure_or_report_that_they_cannot() {
+    for (difference, can_write) in [(8_000, true), (DECADE, false)] {
+        with_cluster(2, 15, |harness| async move {
+            let bucket = harness.bucket(Level::Strong).await;
+            harness.sleep(15).await;
+            harness.crash(2);
+            harness.reboot_with_jump(1, 2 * HOUR).await;
+            harness.reboot_with_jump(2, 2 * HOUR + difference).await;
+            harness.sleep(20).await;
+
+            for node in [harness.node(1), harness.node(2)] {
+                let written = put(&node, &bucket, "k", 10).await;
+                assert_eq!(written.is_ok(), can_write, "{written:?}");
+                let health = Box::pin(node.status(Level::Strong)).await.health;
+                assert_eq!(health.level != HealthLevel::Critical, can_write, "{health:?}");
+            }
+        });
+    }
 }

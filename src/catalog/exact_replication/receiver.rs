@@ -138,7 +138,14 @@ impl ReplicaReceiver<'_> {
     }
 
     pub(super) fn admitted(&self, mut change: ReplicaChange) -> Result<Incoming, ReplicaError> {
-        let (bucket, now) = (self.bucket, self.catalog.coordinator.context().clock.wall());
+        let (bucket, context) = (self.bucket, self.catalog.coordinator.context());
+        let now = match (self.sender, bucket.lock.and_then(|rule| rule.default)) {
+            // The default retention period starts now, and cannot be corrected later.
+            (ReplicaSender::Bucket(_), Some(_)) => {
+                context.agreed_time().map_err(CatalogError::from)?
+            }
+            _ => context.clock.wall(),
+        };
         admit(&mut change, self.sender, bucket, now)?;
         let overrides = change.kind == EventKind::Existing
             && matches!(self.sender, ReplicaSender::Bucket(_))

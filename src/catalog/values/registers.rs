@@ -217,7 +217,13 @@ impl KvStore<'_> {
             // An update of a value that has in fact expired would vanish with that value.
             if let Some(coordinator) = &unconfirmed {
                 let expiry = || row?.value.as_ref()?.expires();
-                now = coordinator.context().time_for_read(expiry).map_err(CatalogError::from)?;
+                let time = match write.change {
+                    KvChange::Put { .. } | KvChange::Delete => {
+                        coordinator.context().time_for_read(expiry)
+                    }
+                    _ => coordinator.context().time_for_update(expiry),
+                };
+                now = time.map_err(CatalogError::from)?;
             }
             evaluate((&write, &new), row, now.get())
         };

@@ -18,6 +18,7 @@ use quorate_base::causality::{CausalContext, Dot, HybridTime};
 use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
+use quorate_cluster::membership::ConfirmedTime;
 use quorate_cluster::tables::{
     Level, NewWrite, Outcome, ReadDetail, ReplicationError, ServiceLevel,
 };
@@ -187,6 +188,11 @@ impl KvStore<'_> {
                 if row.renewable_expiry(now).is_some() && !self.supports_replication() =>
             {
                 (Box::pin(self.read_sibling_row(name, Level::Strict)).await?.0, now)
+            }
+            Ok((Some(row), _, now)) if now == ConfirmedTime::EPOCH.get() => {
+                let expiry = || row.live(now).filter_map(|it| it.expires).min();
+                let time = self.coordinator.context().time_for_update(expiry);
+                (Some(row), time.map_err(CatalogError::from)?.get())
             }
             Ok((row, _, now)) => (row, now),
             // A write can succeed on fallback nodes, although a read needs a replica.

@@ -21,6 +21,8 @@ pub(super) const TOLERANCE_MS: i64 = CLOCK_OFFSET_MAX.as_secs().cast_signed() * 
 const ROUNDING_MS: i64 = 2;
 /// The largest plausible step of a sole node's system clock, in milliseconds.
 const SOLE_STEP_MAX_MS: i64 = 5 * 60_000;
+/// The largest difference at which a peer's clock makes a downtime plausible, in milliseconds.
+const DRIFT_MAX_MS: i64 = 5 * 60_000;
 /// The longest downtime that a sole node believes without an operator, in milliseconds.
 const SOLE_DOWNTIME_MAX_MS: i64 = 24 * 3_600_000;
 /// The longest downtime that a member believes without a peer, in milliseconds.
@@ -182,12 +184,16 @@ impl Estimate {
         // A time before the last known one comes from a peer that was suspended.
         let is_possible = |time: &i64| Some(time + TOLERANCE_MS) >= self.stored;
         let agreed = medians(peers.iter().filter_map(|it| it.agreed).filter(is_possible));
+        let is_near = |it: &Reading| (it.effective() - system).abs() <= DRIFT_MAX_MS;
         if let Some((origin, _)) = agreed {
             self.set(origin, Basis::Agreed);
         } else if !peers.is_empty() && peers.iter().all(|it| agree(it.effective(), system)) {
             // No majority can disagree with half of the members.
             let is_half = 2 * (peers.len() + 1) >= members;
             self.set(system, if is_half { Basis::Agreed } else { Basis::Assumed });
+        } else if !peers.is_empty() && peers.iter().all(is_near) {
+            // Clocks drift apart during a power failure, which must not stop all writes.
+            self.set(system, Basis::Assumed);
         }
     }
 }

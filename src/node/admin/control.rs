@@ -70,7 +70,12 @@ impl AdminBackend {
     pub(crate) fn unavailable_reason(&self) -> Option<String> {
         self.non_member_reason().or_else(|| {
             let stopped = self.node.stopped_disk().map(|error| error.to_string());
-            stopped.or_else(|| self.node.hang_reason()).or_else(|| self.node.registry().unready())
+            let time =
+                || self.node.coordinator.context().check_clock().err().map(|it| it.to_string());
+            stopped
+                .or_else(|| self.node.hang_reason())
+                .or_else(time)
+                .or_else(|| self.node.registry().unready())
         })
     }
 

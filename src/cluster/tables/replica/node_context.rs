@@ -170,7 +170,8 @@ impl NodeContext {
         let mut hybrid = self.hybrid.lock();
         let last = hybrid.last().millis();
         let is_far_ahead = |of: u64| Duration::from_millis(last.saturating_sub(of)) > HLC_LEAD_MAX;
-        if is_far_ahead(wall) && self.time.confirmed().is_ok() && !has_bug("hlc-stays-ahead") {
+        let is_plausible = || matches!(self.time.confirmed(), Ok(_) | Err(TimeFault::Unconfirmed));
+        if is_far_ahead(wall) && is_plausible() && !has_bug("hlc-stays-ahead") {
             // The caller may have been stopped since it read the time.
             let now = HybridTime::from_millis(self.clock.wall().0);
             let is_above_fences = self.highest_fence.lock().is_some_and(|fence| fence < now);
@@ -222,6 +223,21 @@ impl NodeContext {
         match self.time.confirmed() {
             Ok(now) => Ok(now),
             Err(TimeFault::Jumped(_)) => Ok(ConfirmedTime::EPOCH),
+            Err(_) => self.time_for_update(expiry),
+        }
+    }
+
+    /// Works like [`NodeContext::time_for_read`] for an update that inherits the expiry time.
+    ///
+    /// # Errors
+    /// Fails on a sole node too, because the update would vanish once the time is confirmed.
+    #[doc(hidden)]
+    pub fn time_for_update(
+        &self,
+        expiry: impl FnOnce() -> Option<UnixMillis>,
+    ) -> Result<ConfirmedTime, ReplicationError> {
+        match self.time.confirmed() {
+            Ok(now) => Ok(now),
             Err(_) if expiry().is_none_or(|it| it > self.clock.wall()) => Ok(ConfirmedTime::EPOCH),
             Err(fault) => Err(time_error(fault)),
         }

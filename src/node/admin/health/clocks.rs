@@ -2,7 +2,7 @@
 
 use crate::admin::status::name_of;
 use crate::start::Node;
-use quorate_admin::admin_api::{Finding, NodeStatus};
+use quorate_admin::admin_api::{Finding, HealthLevel, NodeStatus};
 use quorate_cluster::membership::{CLOCK_OFFSET_MAX, Liveness, PeerState, facts};
 
 use super::codes::HealthCode;
@@ -16,7 +16,25 @@ impl Node {
             Err(_) => (0, format!("the clock of node {}", self.settings.name)),
         };
         let skewed = nodes.iter().filter_map(|node| skew_finding(node, &reference));
-        skewed.chain(peers.iter().filter_map(unconfirmed_finding)).collect()
+        skewed.chain(peers.iter().filter_map(|it| self.unconfirmed_finding(it))).collect()
+    }
+
+    fn unconfirmed_finding(&self, peer: &PeerState) -> Option<Finding> {
+        let fault = peer.facts.get(facts::TIME_FAULT);
+        let fault = fault.filter(|fault| !fault.is_empty() && peer.liveness == Liveness::Up)?;
+        let (name, context) = (name_of(peer), self.coordinator.context());
+        let (level, effect) = match peer.node == context.node && context.check_clock().is_err() {
+            true => (HealthLevel::Critical, "writes fail"),
+            false => (HealthLevel::Warn, "automatic deletions are paused"),
+        };
+        Some(HealthCode::TimeUnconfirmed.conditional_finding(
+            level,
+            format!("{effect} on node {name}, which {fault}"),
+            format!(
+                "correct the clocks and start any member that is down; if the clock of node {name} \
+                 is right, run 'quorate cluster confirm-time' on it"
+            ),
+        ))
     }
 }
 
@@ -29,17 +47,4 @@ fn skew_finding(node: &NodeStatus, (own_error, reference): &(i64, String)) -> Op
             format!("synchronize the clock of node {name} (chronyc tracking; chronyc makestep)"),
         )
     })
-}
-
-fn unconfirmed_finding(peer: &PeerState) -> Option<Finding> {
-    let fault = peer.facts.get(facts::TIME_FAULT);
-    let fault = fault.filter(|fault| !fault.is_empty() && peer.liveness == Liveness::Up)?;
-    let name = name_of(peer);
-    Some(HealthCode::TimeUnconfirmed.finding(
-        format!("automatic deletions are paused on node {name}, which {fault}"),
-        format!(
-            "correct the clocks and start any member that is down; if the clock of node {name} is \
-             right, run 'quorate cluster confirm-time' on it"
-        ),
-    ))
 }

@@ -379,9 +379,10 @@ health_codes! {
             recent deliveries succeeded.",
         action: "Check with `quorate target list` that the backlog shrinks. Otherwise the target is \
             too slow, or keeps rejecting some keys.";
-    TimeUnconfirmed = "TIME_UNCONFIRMED", Warning,
+    TimeUnconfirmed = "TIME_UNCONFIRMED", Conditional,
         meaning: "A node has paused lifecycle rules, expiry and garbage collection, because no peer \
-            confirms its time, or because it is the only member and its clock has jumped.",
+            confirms its time, or because it is the only member and its clock has jumped. The \
+            finding is critical if the responding node rejects writes for that reason.",
         action: "Correct the clocks, and start the members that are down. If the clock of a sole \
             node is right, run `quorate cluster confirm-time`.";
     UnderReplicated = "UNDER_REPLICATED", Warning,
