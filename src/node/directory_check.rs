@@ -1,6 +1,6 @@
 //! The checks that keep a rolled-back or cloned data directory out of quorums.
 
-use std::net::UdpSocket;
+use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use futures_util::future::join3;
 
 use quorate_base::env::{blocking, deadline_in};
 use quorate_cluster::membership::{Identity, StartupState, Witness, clone_message, find_original};
-use quorate_store::{CommitHistory, StoreError};
+use quorate_store::{Batch, CommitHistory, Durability, Family, MetaStore, StoreError};
 
 use super::config::Config;
 use super::rejoin::{ProcessEnvironment, temporary_transport};
@@ -18,6 +18,8 @@ use super::start::{Node, NodeEnvironment, StoredState};
 
 /// The time for which a node at a new address searches for its original.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The key of the local row that stores the last advertised address.
+const ADVERTISED: &[u8] = b"advertised";
 
 /// Loads the commits of this node and of its peers.
 pub(super) async fn open_witness(
@@ -34,13 +36,39 @@ pub(super) async fn open_witness(
     blocking(&environment.tasks, open).await.unwrap_or(Err(StoreError::Stopping))
 }
 
+/// Returns the last address at which this data directory was known not to be a clone.
+pub(super) fn previous_address(meta: &dyn MetaStore) -> Option<SocketAddr> {
+    let stored = meta.get(Family::Local, ADVERTISED).ok().flatten()?;
+    std::str::from_utf8(&stored).ok()?.parse().ok()
+}
+
+/// Stores a new `address`. A node with peers first has to rule out that it is a clone, so that a
+/// restart does not end the suspicion.
+pub(super) async fn record_address(
+    stored_state: &StoredState,
+    previous: Option<SocketAddr>,
+    address: SocketAddr,
+) {
+    if previous == Some(address) {
+        return;
+    }
+    let NodeEnvironment { meta, tasks, .. } = stored_state.seams.clone();
+    let mut batch = Batch::new();
+    batch.put(Family::Local, ADVERTISED, address.to_string().into_bytes());
+    if previous.is_some() && !stored_state.memory.book.all().is_empty() {
+        return stored_state.witness.suspect_clone(batch);
+    }
+    // A failed write is harmless, except that the next start may depend on DNS.
+    drop(blocking(&tasks, move || meta.write(&[batch], Durability::Synced)).await);
+}
+
 /// Fails if the node whose data directory this is, and which last advertised `previous`, is running.
 /// Call this before the peer port is bound.
 pub(super) async fn reject_clone(
     config: &Config,
     secrets: &Secrets,
     stored_state: &StoredState,
-    previous: std::net::SocketAddr,
+    previous: SocketAddr,
 ) -> anyhow::Result<()> {
     // In an ordinary restart, the address belongs to this machine and is free.
     if UdpSocket::bind(previous).is_ok() {

@@ -44,6 +44,7 @@ use super::config::{
     Config, ExtendedConfig, Extensions, GeneratedSettings, InitialResources, Secret,
 };
 use super::console::{self, ConsoleBackends, ConsoleHandlers};
+use super::directory_check::{previous_address, record_address, reject_clone};
 use super::discovery::Discovery;
 use super::disk_probe::history::HUNG_AFTER;
 use super::drain::Drain;
@@ -63,8 +64,6 @@ use super::sizes;
 use super::sizes::max_concurrent_bodies;
 use super::start::{Node, NodeEnvironment, NodeSettings, StoredState};
 
-/// The key of the local row that stores the last advertised address.
-const ADVERTISED: &[u8] = b"advertised";
 /// The derivation label of the key that encrypts stored credentials and encryption keys.
 pub(super) const STORED_SECRETS: &str = "stored secrets";
 /// Minimum number of HTTP connections that the open-file limit must allow for the node to start.
@@ -358,12 +357,6 @@ async fn open_storage(
     })
 }
 
-/// Returns the address that this node advertised in its previous run.
-fn previous_address(meta: &dyn MetaStore) -> Option<SocketAddr> {
-    let stored = meta.get(Family::Local, ADVERTISED).ok().flatten()?;
-    std::str::from_utf8(&stored).ok()?.parse().ok()
-}
-
 /// Binds the peer port and starts gossip on it.
 async fn join_gossip(
     config: &Config,
@@ -373,7 +366,7 @@ async fn join_gossip(
     let node_environment = &stored_state.seams;
     let previous = previous_address(&*node_environment.meta);
     if let Some(previous) = previous {
-        super::directory_check::reject_clone(config, secrets, stored_state, previous).await?;
+        reject_clone(config, secrets, stored_state, previous).await?;
     }
     let identity = secrets.identity(stored_state.identity.node)?;
     let limits = QuicLimits { pipes: bulk_connection_limit(config), ..QuicLimits::default() };
@@ -385,18 +378,7 @@ async fn join_gossip(
         Arc::clone(&stored_state.site) as Arc<dyn quorate_network::net::FrameMetadata>,
     )?;
     let (advertise, peer_addresses) = resolve_addresses(config, previous).await?;
-    if previous.is_some_and(|it| it != advertise) && !stored_state.memory.book.all().is_empty() {
-        stored_state.witness.suspect_clone();
-    }
-    if previous != Some(advertise) {
-        let (meta, mut batch) = (Arc::clone(&node_environment.meta), Batch::new());
-        batch.put(Family::Local, ADVERTISED, advertise.to_string().into_bytes());
-        // A failed write is harmless, except that the next start may depend on DNS.
-        drop(
-            blocking(&node_environment.tasks, move || meta.write(&[batch], Durability::Synced))
-                .await,
-        );
-    }
+    record_address(stored_state, previous, advertise).await;
     // Pass the host names as well as the addresses, because all peers may restart with new
     // addresses that are not in DNS yet.
     let mut seeds: Vec<String> = config.cluster.peers.iter().map(ToString::to_string).collect();

@@ -143,6 +143,10 @@ def test_a_fresh_clone_stops_and_its_original_keeps_its_vote(three, start):
     try:
         for node in frozen:
             node.process.send_signal(signal.SIGSTOP)
+        if frozen:
+            # A restart must not end the suspicion.
+            clone.start(wait="live")
+            clone.kill()
         clone.start(wait="live" if frozen else None)
         for node in frozen:
             node.process.send_signal(signal.SIGCONT)

@@ -200,3 +200,31 @@ fn power_failures_and_a_rebuild_under_load_are_not_rollbacks() {
         }
     });
 }
+
+#[test]
+fn rejected_copy_stores_nothing_and_does_not_condemn_the_intact_directory() {
+    with_cluster(12, Level::Eventual, |harness| async move {
+        harness.sleep(15).await;
+        let stale = harness.cluster.snapshot(id(3)).unwrap();
+        harness.put(1, "k", "v", WriteCondition::Always).await.unwrap();
+        harness.sleep(2).await;
+        harness.isolate(3);
+        harness.sleep(2).await;
+        let intact = harness.cluster.snapshot(id(3)).unwrap();
+        harness.cluster.roll_back(id(3), &stale);
+        harness.start(3).await;
+        harness.node(3).coordinator.replica().rows().barrier().await.unwrap();
+        [1, 2].into_iter().for_each(|peer| harness.heal(peer, 3));
+        harness.sleep(10).await;
+        assert!(is_stopped(&harness, 3));
+        harness.isolate(3);
+        harness.put(3, "k", "lost", WriteCondition::Always).await.unwrap_err();
+
+        harness.cluster.roll_back(id(3), &intact);
+        [1, 2].into_iter().for_each(|peer| harness.heal(peer, 3));
+        harness.start(3).await;
+
+        harness.sleep(10).await;
+        assert!(!is_stopped(&harness, 3));
+    });
+}

@@ -144,7 +144,10 @@ impl Membership {
         let testimony = witness.receive_request(peer, query.testimony);
         let is_relayed = query.wants_others && !has_bug("witnessed-commits-not-relayed");
         let mut others = if is_relayed { witness.all() } else { Vec::new() };
-        others.retain(|(node, _)| *node != peer);
+        let layout = self.holder().current();
+        others.retain(|(node, _)| {
+            *node != peer && layout.as_ref().is_none_or(|it| it.member(*node).is_some())
+        });
         Some(Box::new(CommitReport { testimony, others }))
     }
 
@@ -251,7 +254,9 @@ impl Membership {
 
     /// Returns whether this node may be a clone of a running node, and stops it once that is certain.
     async fn yield_to_original(&self) -> bool {
-        let Some(address) = self.env.gossip.duplicate().filter(|_| self.may_be_clone()) else {
+        let original = self.env.gossip.duplicate().filter(|_| self.may_be_clone());
+        self.witness().inspect(|witness| witness.note_original(original));
+        let Some(address) = original else {
             self.confirmation.lock().duplicate_since = None;
             return false;
         };

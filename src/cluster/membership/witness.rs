@@ -6,9 +6,11 @@
 //!    witnessed before it counts, and a rolled-back node never votes for one of its witnesses.
 //! 2. Only the node itself judges whether it has lost a commit. A delayed or relayed testimony is
 //!    still true, so it cannot cause a false alarm.
-//! 3. A node that may be a clone reports no commits, because its original would lack them.
+//! 3. A node that may be a clone reports no commits, because its original would lack them. For the
+//!    same reason, a node reports none before it has checked the testimony of some peer.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -34,6 +36,10 @@ pub struct Witness {
     /// Held while rows are written, so that they are stored in order.
     saving: Mutex<()>,
     may_be_clone: AtomicBool,
+    /// Whether this node may be a clone, and gossip shows its original.
+    has_original: AtomicBool,
+    /// Whether this start has been checked against any testimony.
+    is_checked: AtomicBool,
     /// The first peer that remembered a commit which this node has lost.
     reporter: OnceLock<NodeId>,
     /// Notified after a vote for this node's own proposal, and when a rollback is found.
@@ -44,6 +50,8 @@ pub struct Witness {
 struct State {
     peers: BTreeMap<NodeId, WitnessedCommits>,
     unsaved: BTreeSet<NodeId>,
+    /// The record of this node's new address, which is stored once a clone is ruled out.
+    new_address: Option<Batch>,
     /// The commit number after the last vote for this node's own proposal.
     voted: u64,
     /// The highest commit number that a peer is known to have received, and that peer.
@@ -80,6 +88,8 @@ impl Witness {
             state: Mutex::new(state),
             saving: Mutex::default(),
             may_be_clone: AtomicBool::new(false),
+            has_original: AtomicBool::new(false),
+            is_checked: AtomicBool::new(false),
             reporter: OnceLock::new(),
             wake: Arc::default(),
         })
@@ -92,8 +102,19 @@ impl Witness {
     }
 
     /// Records that this data directory last ran at another address, and may still run there.
-    pub fn suspect_clone(&self) {
+    /// `new_address` is written once that is ruled out.
+    pub fn suspect_clone(&self, new_address: Batch) {
         self.may_be_clone.store(true, Ordering::Release);
+        self.state.lock().new_address = Some(new_address);
+    }
+
+    pub(super) fn note_original(&self, address: Option<SocketAddr>) {
+        self.has_original.store(address.is_some(), Ordering::Release);
+    }
+
+    /// Returns whether this data directory is likely to be discarded, with all that it acknowledges.
+    pub(crate) fn is_disputed(&self) -> bool {
+        self.has_original.load(Ordering::Acquire) || self.reporter().is_some()
     }
 
     pub(super) fn rule_out_clone(&self) {
@@ -111,7 +132,9 @@ impl Witness {
 
     /// Returns the testimony for a message to `peer`.
     pub(crate) fn testimony_for(&self, peer: NodeId) -> Testimony {
-        let is_genuine = !self.may_be_clone() && self.reporter().is_none();
+        let is_genuine = self.is_checked.load(Ordering::Acquire)
+            && !self.may_be_clone()
+            && self.reporter().is_none();
         let witnessed = self.state.lock().peers.get(&peer).copied().unwrap_or_default();
         Testimony { own: is_genuine.then(|| self.history.latest()), witnessed }
     }
@@ -151,6 +174,7 @@ impl Witness {
         if is_rolled_back && self.reporter.set(peer).is_ok() {
             self.wake.notify_one();
         }
+        self.is_checked.store(true, Ordering::Release);
     }
 
     /// Records that `peer` has reported `commit` as durable.
@@ -189,14 +213,17 @@ impl Witness {
     }
 
     pub(super) fn has_unsaved(&self) -> bool {
-        !self.state.lock().unsaved.is_empty()
+        let state = self.state.lock();
+        !state.unsaved.is_empty() || (state.new_address.is_some() && !self.may_be_clone())
     }
 
     /// Stores the commits that have changed. The write has no commit number, because idle nodes
     /// would otherwise keep each other busy. Blocks the calling thread.
     pub(super) fn save(&self) -> Result<(), StoreError> {
         let _saving = self.saving.lock();
-        let (mut state, mut batch) = (self.state.lock(), Batch::new());
+        let mut state = self.state.lock();
+        // If this write fails, the next start only repeats the search for an original.
+        let mut batch = state.new_address.take_if(|_| !self.may_be_clone()).unwrap_or_default();
         let changed = std::mem::take(&mut state.unsaved);
         for (peer, known) in changed.iter().filter_map(|peer| state.peers.get_key_value(peer)) {
             let row: Vec<u8> = known.iter().flat_map(CommitId::encode).collect();

@@ -232,11 +232,15 @@ impl Replica {
     }
 
     /// Rejects new client writes while too many commits are pending. Waiting would only lengthen
-    /// the queue, and repairs need capacity too.
-    pub(in crate::tables) fn check_commit_queue(
+    /// the queue, and repairs need capacity too. A clone or a rolled-back node rejects all writes.
+    pub(in crate::tables) fn check_admission(
         &self,
         purpose: WritePurpose,
     ) -> Result<(), ReplicationError> {
+        if self.electorates().witness().is_some_and(|it| it.is_disputed()) {
+            let reason = "the data directory was rolled back or cloned".to_owned();
+            return Err(ReplicationError::Busy(reason));
+        }
         let waiting = self.rows.waiting();
         if purpose.begun().is_none() || waiting < CLIENT_COMMITS_MAX {
             return Ok(());
@@ -278,7 +282,7 @@ impl Replica {
             return self.replay(write, info.ballot).await;
         }
         check_inline(info.inline, write.inline)?;
-        self.check_commit_queue(write.purpose)?;
+        self.check_admission(write.purpose)?;
         let key = write.row.stored(write.partition);
         self.prefetch_votes(&write, &key).await?;
         let may_be_contested = uses_paxos && write.purpose.begun().is_none();
@@ -341,7 +345,7 @@ impl Replica {
         let schema = Arc::clone(self.schema(write.row.table)?);
         let info = schema.record_info(write.record)?;
         check_inline(info.inline, write.inline)?;
-        self.check_commit_queue(write.purpose)?;
+        self.check_admission(write.purpose)?;
         let key = write.row.stored(write.partition);
         self.prefetch_votes(&write, &key).await?;
         let context = Arc::clone(&self.context);

@@ -234,7 +234,7 @@ impl Replica {
         if let Some(info) = proposed.filter(|info| before != Some(info.ballot)) {
             let declined = acceptor.decline(&ProductionRules, &locked.vote_state, &request);
             *never_accepted = claims_never_accepted(&declined);
-            let verdict = self.check_commit_queue(vote_request.purpose).and_then(|()| {
+            let verdict = self.check_admission(vote_request.purpose).and_then(|()| {
                 self.run_guards(&locked.write(), info, Some(info.stamp), locked.row)
             });
             match verdict {
