@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -40,6 +41,8 @@ pub(super) struct BlobContext {
     pub(super) fetch_pacer: FetchPacer,
     pub(super) decoders: Semaphore,
     pub(super) stragglers: Stragglers,
+    /// Whether all segment files have been measured since startup, and their damage is queued.
+    pub(super) are_files_checked: AtomicBool,
     pub(super) late_chunks: Arc<Semaphore>,
     /// Queued extents whose last fetch failed, with the reason.
     pub(super) fetch_failures: Mutex<BTreeMap<ExtentId, FetchFailure>>,
@@ -81,6 +84,7 @@ impl BlobContext {
             fetch_rate: Mutex::new(fetch_rate),
             fetch_pacer: FetchPacer::default(),
             decoders: Semaphore::new(DECODERS_MAX),
+            are_files_checked: AtomicBool::new(false),
             stragglers: Stragglers::default(),
             late_chunks: Arc::new(Semaphore::new(LATE_CHUNKS_MAX)),
             coordinator,

@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -27,7 +28,7 @@ use super::extent::LOCAL_SLOT;
 use super::registrar::ExtentRegistrar;
 
 const STEP_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of files of a disk that one check measures.
+/// Number of files of a disk that one check measures after the first rotation.
 const MEASURED_FILES: usize = 16;
 /// The time after which a check measures no further file, which spares a slow or busy disk.
 const CHECK_TIME_MAX: Duration = Duration::from_millis(200);
@@ -66,12 +67,15 @@ impl SegmentCheck {
 
     async fn step(&mut self) -> NextStep {
         let (clock, mut checked) = (self.context.clock(), Ok(()));
+        let mut are_all_measured = true;
         for log in self.context.segments.logs() {
             let cursor = self.cursors.entry(log.disk()).or_default();
             let check = cursor.check(&log, &*clock);
             checked = checked.and(while_online(&self.context, &log, check).await.unwrap_or(Ok(())));
+            are_all_measured &= cursor.due.is_some() || log.stopped().is_some();
         }
         let result = self.queue_damaged_extents().await.and(checked.map_err(Into::into));
+        self.context.are_files_checked.store(are_all_measured, Ordering::Release);
         NextStep::after(STEP_INTERVAL).with_error_of(&result)
     }
 
@@ -131,7 +135,8 @@ impl FileCursor {
         if self.remaining.is_empty() {
             self.remaining.clone_from(&all);
         }
-        for _ in 0..MEASURED_FILES {
+        // No other node may stop before the first rotation has ended.
+        for _ in 0..self.due.map_or(usize::MAX, |_| MEASURED_FILES) {
             let has_time = clock.monotonic().since(now) < CHECK_TIME_MAX;
             let Some(number) = self.remaining.pop_if(|_| has_time) else { break };
             log.check_files(vec![number]).await?;

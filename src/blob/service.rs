@@ -183,6 +183,13 @@ impl Blobs {
         self.inner.context.hook.referenced_suspects()
     }
 
+    /// Returns whether every segment file has been measured since startup.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn are_files_checked(&self) -> bool {
+        self.inner.context.are_files_checked.load(std::sync::atomic::Ordering::Acquire)
+    }
+
     /// Starts writing a body of unknown length.
     #[must_use]
     pub fn writer(&self, params: impl Into<BlobWriteParams>) -> BlobWriter {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use quorate_catalog::WriteCondition;
 use quorate_cluster::tables::{Level, ReadDetail, RowKey, TableId};
-use quorate_simulation::cluster::{ClusterOptions, Volume};
+use quorate_simulation::cluster::{ClusterOptions, Speed, Volume};
 use quorate_store::Family;
 
 use crate::strong::harness::{TestCluster, id, with_options};
@@ -107,6 +107,22 @@ fn files_that_vanish_or_shrink_under_a_running_node_are_repaired() {
         await_approval(&harness, 1).await;
         harness.sleep(5).await;
         assert!(!findings(&harness).await.contains(&"DATA_DAMAGED".into()));
+    });
+}
+
+#[test]
+fn no_node_may_stop_before_a_restarted_one_has_checked_its_oldest_file() {
+    with_options(without_scrubber(0), 5, Level::Strong, |harness| async move {
+        put_objects(&harness, 0..100).await;
+        let (disk, oldest) = harness.cluster.segment_files(id(3)).remove(0);
+        disk.cut(&oldest, 100_000);
+        harness.cluster.set_speed(id(3), Volume::Segments, Speed::Slow(Duration::from_millis(250)));
+        harness.start(3).await;
+
+        await_approval(&harness, 1).await;
+
+        harness.cluster.set_speed(id(3), Volume::Segments, Speed::Normal);
+        assert_eq!(damaged_extents(&harness, 3).await, 0, "I18: a stop was approved too early");
     });
 }
 

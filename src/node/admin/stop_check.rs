@@ -108,6 +108,7 @@ impl Node {
             obstacles.push(obstacle("REBALANCING", summary, "quorate transfers --watch"));
         }
         obstacles.extend(self.repair_obstacles(&backlog?, &hints, nodes));
+        obstacles.extend(self.unchecked_obstacle(&evidence));
         Ok(StopReport { is_ok: obstacles.is_empty(), nodes: self.sorted_names(nodes), obstacles })
     }
 

@@ -24,6 +24,8 @@ pub(super) struct StopEvidence {
     pub(super) silent: BTreeSet<NodeId>,
     /// The members with a disk that did not respond.
     pub(super) hung: BTreeSet<NodeId>,
+    /// The members that may have damaged files of which they do not know yet.
+    unchecked: BTreeSet<NodeId>,
     /// Each set of unreachable peers, with the members that reported it.
     unreachable: BTreeMap<BTreeSet<NodeId>, BTreeSet<NodeId>>,
 }
@@ -43,6 +45,7 @@ impl Node {
                 Ok(check) => {
                     let is_hung = !check.do_disks_respond && !has_bug("stop-ignores-hung-disk");
                     evidence.hung.extend(is_hung.then_some(node));
+                    evidence.unchecked.extend((!check.are_files_checked).then_some(node));
                     let peers = &check.unreachable & &remaining;
                     evidence.unreachable.entry(peers).or_default().insert(node);
                 }
@@ -72,6 +75,16 @@ impl Node {
             let summary = format!("{from} cannot reach {to}, so {}", lost.summary);
             let next = "repair the network between these nodes; see 'quorate node links'";
             Some(StopObstacle { buckets: lost.buckets, ..obstacle("LINK_BROKEN", summary, next) })
+        })
+    }
+
+    /// Returns an obstacle while a remaining member is still checking its files.
+    pub(super) fn unchecked_obstacle(&self, evidence: &StopEvidence) -> Option<StopObstacle> {
+        (!evidence.unchecked.is_empty()).then(|| {
+            let names = abbreviated_list(&self.sorted_names(&evidence.unchecked));
+            let summary =
+                format!("the segment files of {names} are still being checked after a start");
+            obstacle("NOT_VERIFIED", summary, "repeat this command with --wait")
         })
     }
 

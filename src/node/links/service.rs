@@ -38,6 +38,8 @@ pub(crate) enum LinkQuery {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct SelfCheck {
     pub(crate) do_disks_respond: bool,
+    /// Whether the node has looked for missing and truncated files since its start.
+    pub(crate) are_files_checked: bool,
     /// The peers that are up, but did not respond.
     pub(crate) unreachable: BTreeSet<NodeId>,
 }
@@ -106,10 +108,11 @@ impl Node {
 
     /// Tests all disks and links.
     async fn check_self(&self) -> SelfCheck {
+        let are_files_checked = self.blobs.are_files_checked();
         let clock = &*self.environment().clock;
         let disks = timeout_at(clock, deadline_in(clock, TEST_TIMEOUT), self.do_disks_respond());
         let (disks, unreachable) = join(disks, self.unreachable_peers()).await;
-        SelfCheck { do_disks_respond: disks == Some(true), unreachable }
+        SelfCheck { do_disks_respond: disks == Some(true), are_files_checked, unreachable }
     }
 
     /// Pings all peers that are up, unless a recent result is still valid.

@@ -14,7 +14,7 @@ use super::local::Replica;
 use super::message::{ReadDetail, ScanRequest};
 use super::row_format::{record_in, record_of};
 use super::row_key::RowKey;
-use super::scan_codec::SliceRows;
+use super::scan_codec::{ScanItem, SliceRows, Tombstone};
 use super::slice_scan::{SliceLocation, scan_slice};
 use super::table::{InlineInfo, TableId};
 
@@ -187,13 +187,29 @@ impl Replica {
         let rows = self.rows.clone();
         let schema = Arc::clone(self.schema(scan.table)?);
         let scanned = self.rows.scan_with(move |_| {
-            scan.slices
-                .iter()
-                .zip(&locations)
-                .map(|(slice, location)| scan_slice(&rows, &*schema, &scan, slice, location))
-                .collect::<Result<Vec<_>, StoreError>>()
+            let (mut slices, mut corrupt) = (Vec::with_capacity(locations.len()), Vec::new());
+            for (slice, location) in scan.slices.iter().zip(&locations) {
+                let found = scan_slice(&rows, &*schema, &scan, slice, location)?;
+                for item in found.items.iter().filter(|_| scan.want != ReadDetail::Digest) {
+                    // A live row lacks its record only if that record cannot be decoded.
+                    if let ScanItem::Row {
+                        sort, tombstone: Tombstone::Live, record: None, ..
+                    } = item
+                    {
+                        let (routing, sort) = (slice.routing.clone(), Bytes::copy_from_slice(sort));
+                        corrupt.push((
+                            RowKey { table: scan.table, routing, sort },
+                            location.partition,
+                        ));
+                    }
+                }
+                slices.push(found);
+            }
+            Ok::<_, StoreError>((slices, corrupt))
         });
-        Ok(scanned.await?)
+        let (slices, corrupt) = scanned.await?;
+        corrupt.iter().for_each(|(row, partition)| self.damage.rows.enqueue(row, *partition));
+        Ok(slices)
     }
 }
 

@@ -42,6 +42,7 @@ impl Disks {
         extent: ExtentId,
         fragment: u8,
     ) -> Result<(), StoreError> {
+        let _only_thread = self.inner.damage_lock.lock().await;
         self.blocking(move |disks| {
             let suspects = &disks.inner.log_group.suspects;
             for usage in disks.trackers() {

@@ -140,6 +140,8 @@ struct Inner {
     zero_after: Mutex<Option<Duration>>,
     /// A lock that serializes roster changes.
     roster_lock: tokio::sync::Mutex<()>,
+    /// A lock that keeps mass damage from occupying all blocking threads.
+    damage_lock: tokio::sync::Mutex<()>,
     /// Notified when a write fails, so that the disks are probed immediately.
     troubled: Arc<Notify>,
 }
@@ -230,6 +232,7 @@ impl Disks {
             is_reclaim_urgent: AtomicBool::new(false),
             zero_after: Mutex::default(),
             roster_lock: tokio::sync::Mutex::default(),
+            damage_lock: tokio::sync::Mutex::default(),
             troubled: Arc::default(),
         };
         Self { inner: Arc::new(inner), source: WriteSource::Client }
