@@ -27,9 +27,6 @@ use super::stragglers::Stragglers;
 /// needs about 1 MiB for each fragment of its code.
 const DECODERS_MAX: usize = 8;
 
-/// Maximum number of chunks that lanes still hold after their extents have reached the quorum.
-const LATE_CHUNKS_MAX: usize = 512;
-
 /// The dependencies and shared state of the blob components on one node.
 pub(super) struct BlobContext {
     pub(super) coordinator: Coordinator,
@@ -43,7 +40,6 @@ pub(super) struct BlobContext {
     pub(super) stragglers: Stragglers,
     /// Whether all segment files have been measured since startup, and their damage is queued.
     pub(super) are_files_checked: AtomicBool,
-    pub(super) late_chunks: Arc<Semaphore>,
     /// Queued extents whose last fetch failed, with the reason.
     pub(super) fetch_failures: Mutex<BTreeMap<ExtentId, FetchFailure>>,
     /// Extents that are being streamed to this node's disks. The segment log cannot distinguish two
@@ -86,7 +82,6 @@ impl BlobContext {
             decoders: Semaphore::new(DECODERS_MAX),
             are_files_checked: AtomicBool::new(false),
             stragglers: Stragglers::default(),
-            late_chunks: Arc::new(Semaphore::new(LATE_CHUNKS_MAX)),
             coordinator,
             segments,
             hook,

@@ -400,18 +400,18 @@ impl ExtentWrite {
     }
 
     /// Collects the results of the remaining lanes in the background, and schedules repair for the
-    /// replicas that missed the extent. The lanes are cancelled if this node already holds too
+    /// replicas that missed the extent. A lane is cancelled if this node already holds too
     /// many late chunks.
     fn finish_in_background(mut self, mut lanes: Vec<Lane>, mut missed: Vec<NodeId>) {
         self.is_sealing = false;
         let (context, partition) = (Arc::clone(&self.context), self.plan.partition);
-        let chunks =
-            u32::try_from(lanes.iter().map(Lane::queued).sum::<usize>()).unwrap_or(u32::MAX);
-        let acquire = || Arc::clone(&context.late_chunks).try_acquire_many_owned(chunks);
-        let Some(Ok(permit)) = (!lanes.is_empty()).then(acquire) else {
-            context.coordinator.record_missed(partition, &missed);
-            return;
-        };
+        lanes.retain_mut(|lane| {
+            lane.late_permits = context.stragglers.admit_late(lane.node, lane.queued());
+            lane.late_permits.is_some()
+        });
+        if lanes.is_empty() {
+            return context.coordinator.record_missed(partition, &missed);
+        }
         let tasks = Arc::clone(&context.coordinator.context().tasks);
         let rest = async move {
             while let Some((replica, outcome)) = next_outcome(&mut lanes).await {
@@ -420,7 +420,6 @@ impl ExtentWrite {
                 }
             }
             context.coordinator.record_missed(partition, &missed);
-            drop(permit);
         };
         tasks.spawn("late extent lanes", rest.boxed()).detach();
     }

@@ -20,7 +20,7 @@ use quorate_store::StoreError;
 use super::context::{BlobContext, WriteGuard};
 use super::error::BlobError;
 use super::extent::LOCAL_SLOT;
-use super::stragglers::LaneDelay;
+use super::stragglers::{LaneDelay, LatePermits};
 use super::wire::{BLOB_SERVICE, BlobReply, BlobRequest, PieceHeader, STALL_MAX};
 
 /// How long to wait for a replica's error reply after it has stopped accepting data.
@@ -101,6 +101,8 @@ pub(super) struct Lane {
     pub(super) queue: mpsc::Sender<Piece>,
     pub(super) outcome: oneshot::Receiver<Result<(), LaneError>>,
     pub(super) delay: LaneDelay,
+    /// Held from the quorum of the extent until the lane ends.
+    pub(super) late_permits: Option<LatePermits>,
     /// The place of the seal in the queue, so that a full lane never delays the other seals.
     seal_slot: Option<mpsc::OwnedPermit<Piece>>,
 }
@@ -133,7 +135,7 @@ impl Lane {
         };
         context.coordinator.context().tasks.spawn_bulk("extent lane", task.boxed()).detach();
         let delay = LaneDelay::new(context.clock().monotonic());
-        Self { node, hinted_for, fragment, queue, outcome, delay, seal_slot }
+        Self { node, hinted_for, fragment, queue, outcome, delay, late_permits: None, seal_slot }
     }
 
     /// Queues a piece if the lane is open and has capacity, which it always has for the seal.

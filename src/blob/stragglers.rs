@@ -5,9 +5,11 @@
 //! backlog, so a node that keeps up with [`CHUNK_TIME_MAX`] still applies backpressure.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use quorate_base::env::Monotonic;
 use quorate_base::types::NodeId;
@@ -21,20 +23,51 @@ pub(super) const STRAGGLER_PERIOD: Duration = Duration::from_secs(10);
 /// The ratio of a write's other time to the time that it may spend waiting for one spare node.
 const DELAY_DIVISOR: u32 = 4;
 
+/// Maximum number of chunks that lanes still hold after their extents have reached the quorum.
+const LATE_CHUNKS_MAX: usize = 512;
+/// The same limit for the lanes to one node, so that a slow node leaves room for the others.
+const NODE_LATE_CHUNKS_MAX: usize = 384;
+
+/// The right of a lane to hold its chunks after the quorum.
+pub(super) type LatePermits = [OwnedSemaphorePermit; 2];
+
+struct LateBudget<const CHUNKS: usize>(Arc<Semaphore>);
+
+impl<const CHUNKS: usize> Default for LateBudget<CHUNKS> {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(CHUNKS)))
+    }
+}
+
+impl<const CHUNKS: usize> LateBudget<CHUNKS> {
+    fn take(&self, chunks: usize) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.0).try_acquire_many_owned(u32::try_from(chunks).ok()?).ok()
+    }
+}
+
 #[derive(Default)]
 struct NodeState {
     chunks_taken: u32,
     slow_until: Option<Monotonic>,
     avoided_until: Option<Monotonic>,
+    late_chunks: LateBudget<NODE_LATE_CHUNKS_MAX>,
 }
 
 /// One gateway's recent experience with each node.
 #[derive(Default)]
-pub(super) struct Stragglers(Mutex<BTreeMap<NodeId, NodeState>>);
+pub(super) struct Stragglers {
+    nodes: Mutex<BTreeMap<NodeId, NodeState>>,
+    late_chunks: LateBudget<LATE_CHUNKS_MAX>,
+}
 
 impl Stragglers {
     fn with<T>(&self, node: NodeId, act: impl FnOnce(&mut NodeState) -> T) -> T {
-        act(self.0.lock().entry(node).or_default())
+        act(self.nodes.lock().entry(node).or_default())
+    }
+
+    /// Lets a lane to `node` continue with `chunks` after the quorum, unless too many chunks are late.
+    pub(super) fn admit_late(&self, node: NodeId, chunks: usize) -> Option<LatePermits> {
+        Some([self.with(node, |it| it.late_chunks.take(chunks))?, self.late_chunks.take(chunks)?])
     }
 
     /// Records that `node` took a chunk of any write.
@@ -86,5 +119,24 @@ impl LaneDelay {
         self.excess = (before + end.since(start)).saturating_sub(CHUNK_TIME_MAX * chunks);
         self.updated = end;
         self.excess
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{LATE_CHUNKS_MAX, NodeId, Stragglers};
+
+    #[test]
+    fn slow_node_leaves_late_chunks_for_the_others() {
+        let stragglers = Stragglers::default();
+        let take_all = |node| -> Vec<_> {
+            std::iter::from_fn(|| stragglers.admit_late(NodeId::from_bytes([node; 16]), 1))
+                .collect()
+        };
+
+        let (slow, healthy) = (take_all(1), take_all(2));
+
+        assert!(!healthy.is_empty());
+        assert_eq!(slow.len() + healthy.len(), LATE_CHUNKS_MAX);
     }
 }
