@@ -494,6 +494,14 @@ pub const NAMED: &[Bug] = &[
         "a PUT fails while another node regains its vote",
     ),
     test(
+        ("deleted-part-completes", "A completion uses a stale copy of a deleted part."),
+        (
+            "catalog",
+            "eventual_uploads::stale_replica_does_not_complete_an_upload_whose_part_is_deleted",
+        ),
+        "I4: a deleted part was completed",
+    ),
+    test(
         ("timeouts-ignore-round-trips", "Timeouts keep their initial values."),
         ("strong", "silent_replica::race_at_the_moment_of_a_failure_ends_within_a_few_round_trips"),
         "a race takes many round trips",

@@ -120,3 +120,28 @@ fn unreachable_upload_or_part_is_not_reported_as_missing() {
         });
     }
 }
+
+#[test]
+fn stale_replica_does_not_complete_an_upload_whose_part_is_deleted() {
+    with_cluster(3, 5, |harness| async move {
+        let (bucket, key) =
+            (harness.bucket(Level::Eventual).await, Key::new("k".to_owned()).unwrap());
+        let (node, stale) = (harness.node(1), harness.node(3));
+        let (uploads, mut body) = (node.catalog.uploads(), ReadyBody::new(vec![7; PART_BYTES]));
+        let id = uploads.create(&bucket, key.clone(), <_>::default()).await.unwrap().0;
+        let part = uploads.put_part(&bucket, &key, id, 1, &mut body).await.unwrap();
+        harness.sleep(2).await;
+        harness.pause_repair().await;
+        harness.partition(&[3], &[1, 2]);
+        harness.sleep(10).await;
+        uploads.abort(&bucket, &key, id).await.unwrap();
+        harness.sleep(1_800).await;
+        harness.heal(&[3], &[1, 2]);
+        harness.sleep(5).await;
+
+        let parts = vec![CompletedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
+        let completed = stale.catalog.uploads().complete(&bucket, &key, id, parts.into()).await;
+
+        assert!(completed.is_err(), "I4: a deleted part was completed");
+    });
+}

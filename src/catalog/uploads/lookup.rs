@@ -97,9 +97,25 @@ impl Uploads<'_> {
             let row = part_row(bucket, key, upload, *number);
             let found = self.search(bucket, &row, &is_wanted).await?;
             let Some(part) = found.as_ref().and_then(decode) else { break };
+            if self.is_superseded(bucket, &row, &part).await {
+                break;
+            }
             parts.insert(*number, part);
         }
         Ok(parts)
+    }
+
+    /// Returns whether a responsive node has deleted or replaced `part`. A scan omits tombstones, so
+    /// a part that it lacks may be a stale copy whose extents have been freed.
+    async fn is_superseded(&self, bucket: &BucketRecord, row: &RowKey, part: &StoredPart) -> bool {
+        let is_later = |record: &Bytes| {
+            decode_format::<UploadRow>(record).is_ok_and(|it| it.version.order() > part.order)
+        };
+        let coordinator = &self.catalog.coordinator;
+        let clock = &*coordinator.context().clock;
+        let until = deadline_in(clock, coordinator.patience().answer / WIDE_SCAN_DIVISOR);
+        let found = timeout_at(clock, until, Box::pin(self.search(bucket, row, &is_later))).await;
+        matches!(found, Some(Ok(Some(_)))) && !has_bug("deleted-part-completes")
     }
 
     /// Returns up to `max` parts with numbers greater than `after`.
