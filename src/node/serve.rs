@@ -1,7 +1,6 @@
 //! The lifecycle of a production node, from its configuration to its graceful shutdown, with the
 //! real clock, disks and network.
 
-use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -30,8 +29,8 @@ use quorate_network::http::{Environment, Proxies, Server, Tls, router};
 use quorate_network::net::{QuicConfig, QuicLimits, QuicTransport, Transport};
 use quorate_registry::Target;
 use quorate_store::{
-    Batch, Disk, Durability, Family, InlineStorage, MetaOptions, MetaStore, OsDisk, OsMounts,
-    RocksMeta, max_connections_for_limit, max_peer_connections, raise_descriptor_limit,
+    Disk, InlineStorage, MetaOptions, MetaStore, OsDisk, OsMounts, RocksMeta,
+    max_connections_for_limit, max_peer_connections, raise_descriptor_limit,
 };
 
 use super::addresses::resolve_addresses;
