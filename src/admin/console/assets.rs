@@ -97,6 +97,7 @@ const ASSETS: &[Asset] = assets![
     "sites.js",
     "targets.js",
     "temporary-credentials.js",
+    "time.js",
     "top.js",
     "upgrade.js",
     "upload.js",

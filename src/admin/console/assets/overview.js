@@ -7,6 +7,7 @@ import { NONE, bytes, count, counted, percent, span } from './format.js';
 import { healingBadges, healingStates, isOut } from './healing.js';
 import { trafficPlots } from './plots.js';
 import { to } from './routes.js';
+import { timeButton } from './time.js';
 import { drawUpgrade } from './upgrade.js';
 import { advice, badge, bar, card, heading, problem, sentence, table } from './widgets.js';
 
@@ -27,6 +28,7 @@ function health({ health: { level, summary, findings }, next }) {
   return h('section.card.verdict', { class: tone, 'aria-label': 'Health' },
     h('p', null, h('strong', null, word), h('span.note', null, shown)),
     findings.length > 0 && h('ul.findings', null, findings.map(withoutRepeatedAdvice).map(finding)),
+    timeButton(findings),
     !findings.some((it) => it.next === next) && advice(next));
 }
 
