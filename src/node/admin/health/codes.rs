@@ -231,6 +231,12 @@ health_codes! {
             objects become unavailable after fewer failures. The finding states the reason.",
         action: "Keep all nodes running while the cluster widens the bucket. If it cannot, follow \
             the step in the finding. `quorate bucket info` shows the effect.";
+    MetadataZoneUnsafe = "METADATA_ZONE_UNSAFE", Warning,
+        meaning: "A bucket has so many metadata replicas, usually for an erasure code, that one of \
+            three or more zones holds half of them. Without that zone, no object of the bucket has a \
+            majority.",
+        action: "Add storage nodes to the smaller zones. Until then, keep objects that must survive \
+            a zone in buckets without that erasure code.";
     DuplicateNodes = "NODES_ALIKE", Warning,
         meaning: "Two running nodes have the same name or address. If one of them loses its disk, \
             the cluster cannot tell which member to rebuild.",

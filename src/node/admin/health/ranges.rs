@@ -140,6 +140,7 @@ impl Node {
             HealthCode::MetadataNarrow.finding(summary, remedy)
         };
         let mut findings: Vec<Finding> = narrow.into_iter().map(finding).collect();
+        findings.extend(super::voters::range_zone_finding(layout));
         // A split needs room for its new range and for the shard's first range.
         if layout.range_count() + 1 >= RANGES_MAX {
             findings.push(HealthCode::RangeLimit.finding(
