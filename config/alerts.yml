@@ -77,6 +77,11 @@ groups:
         for: 2m
         annotations:
           summary: "Links from this node that are {{ $labels.state }}: {{ $value }}. Run 'quorate node links'."
+      - alert: QuorateSlowReplica
+        expr: increase(quorate_slow_replica_writes_total[5m]) > 0
+        for: 15m
+        annotations:
+          summary: "Uploads through this node keep leaving a slow replica to repair. Run 'quorate status' and 'quorate node links'."
       - alert: QuorateLogLinesDropped
         expr: increase(quorate_log_lines_dropped_total[10m]) > 0
         annotations:

@@ -108,7 +108,10 @@ impl Registry {
             Ok(layout) => layout.members().len(),
             Err(error) => return Some(error.to_string()),
         };
-        let stale = self.freshness.check(members, self.coordinator.context().clock.wall()).err();
+        let context = self.coordinator.context();
+        let stale = self.freshness.check(members, context.clock.wall()).err();
+        // An age by an implausible clock would mislead the operator.
+        let stale = stale.map(|age| context.check_clock().err().map_or(age, |it| it.to_string()));
         stale.or_else(|| {
             self.cache.is_locked().then(|| {
                 "cannot authenticate any client, because the credentials were encrypted with a \

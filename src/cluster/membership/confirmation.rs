@@ -186,7 +186,7 @@ impl Membership {
     async fn stop_for_rollback(&self, peer: NodeId, evidence: &str) {
         let reason = format!(
             "{evidence} (reported by {}). The node may have lost acknowledged writes: stop it, \
-             wipe its data directory and start it once with --rebuild",
+             empty its data directory and all node.disks, and start it once with --rebuild",
             self.name(peer)
         );
         self.stop_permanently(reason).await;

@@ -93,7 +93,7 @@ impl Hold {
             Self::Disabled(key) => format!("{key} is 0s"),
             Self::OlderRelease(member) => format!("{member} has not been upgraded"),
             Self::Maintenance(left) => format!("it is in maintenance for {}", rounded_up(*left)),
-            Self::ZoneOutage(zone) => format!("most nodes of zone {zone} are down"),
+            Self::ZoneOutage(zone) => format!("most nodes of zone {zone} are down, which suspends self-healing"),
             Self::ManyDown(count) => {
                 format!("{count} nodes are down at once, which may be a network partition")
             }

@@ -29,7 +29,11 @@ pub(crate) fn disk_problem(condition: DiskCondition, directory: &str) -> Option<
          the disk with 'quorate disk retire {directory}'"
     );
     let (code, description, next) = match condition {
-        DiskCondition::Failed => (HealthCode::DiskFailed, "has failed", replace_or_retire),
+        DiskCondition::Failed => (
+            HealthCode::DiskFailed,
+            "has failed",
+            format!("{replace_or_retire}; if the disk only hung and works again, restart the node"),
+        ),
         DiskCondition::Missing => (
             HealthCode::DiskMissing,
             "was not found",
