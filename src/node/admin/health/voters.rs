@@ -51,7 +51,7 @@ pub(super) fn range_zone_finding(layout: &Layout) -> Option<Finding> {
             .find(|zone| zones.iter().filter(|it| *it == zone).count() * 2 >= nodes.len())
     });
     let zone = needed.next()?;
-    let ranges = counted(1 + needed.filter(|it| *it == zone).count(), "metadata range");
+    let ranges = counted(1 + needed.filter(|it| *it == zone).count() as u64, "metadata range");
     Some(HealthCode::MetadataZoneUnsafe.finding(
         format!(
             "zone {zone} has at least half of the replicas of {ranges}, so some buckets need it"
