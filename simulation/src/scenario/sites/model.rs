@@ -129,8 +129,12 @@ impl KeyModel<'_> {
         let (holds, releases) =
             (self.changes(put, Action::Hold), self.changes(put, Action::Release));
         if stored.is_some_and(|it| it.is_held) {
+            // A deletion takes an undelivered release with it. If another site's lock then keeps
+            // the version, that site's hold stays too.
+            let deletions = self.changes(put, Action::DeleteVersion);
             let is_released = |hold: &&Write| {
                 hold.is_acknowledged()
+                    && !deletions.iter().any(|it| it.site == hold.site)
                     && releases.iter().any(|it| it.site == hold.site && it.supersedes(hold))
             };
             ensure!(!holds.iter().all(is_released), "I2: {stored:?} is held despite {releases:?}");
