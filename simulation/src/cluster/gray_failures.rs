@@ -35,6 +35,7 @@ impl Machine {
     }
 }
 
+#[doc(hidden)]
 impl Cluster {
     /// Sets the speed of a volume, which persists across restarts.
     pub fn set_speed(&self, node: NodeId, volume: Volume, speed: Speed) {

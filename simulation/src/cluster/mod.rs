@@ -356,6 +356,7 @@ impl Cluster {
     }
 
     /// Assigns zones to the machines, in order. Call this before the nodes start.
+    #[doc(hidden)]
     pub fn set_zones(&self, zones: &[&'static str]) {
         *self.zones.lock() = self.world.nodes().into_iter().zip(zones.iter().copied()).collect();
     }

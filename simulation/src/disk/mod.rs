@@ -252,6 +252,7 @@ impl SimDisk {
     }
 
     /// Removes a file durably. Open handles can still read it.
+    #[doc(hidden)]
     pub fn lose(&self, name: &str) {
         let mut state = self.state.lock();
         state.names.remove(name);
