@@ -43,6 +43,20 @@ def test_a_new_cluster_survives_its_largest_zone(request: pytest.FixtureRequest)
     lose_zone_a(cluster, fill(cluster.nodes[0], "kept", count=8))
 
 
+@pytest.mark.lengthy
+def test_a_code_that_ends_the_zone_tolerance_of_its_bucket_is_reported(request: pytest.FixtureRequest) -> None:
+    cluster = request.getfixturevalue("small_cluster")(4, ZONES, more_config='[classes]\nSTANDARD_IA = "2+2"')
+    first = cluster.nodes[0]
+    fill(first, "kept", count=1)
+    wait_for(first, lambda: has_spread_voters(first))
+    assert "METADATA_ZONE_UNSAFE" not in findings(first)
+
+    first.s3().put_object(Bucket="kept", Key="coded", Body=bytes(2 << 20), StorageClass="STANDARD_IA")
+
+    wait_for(first, lambda: "zone a" in findings(first).get("METADATA_ZONE_UNSAFE", {}).get("summary", ""))
+    assert redundancy(first)["survives"]["available"]["zones"] == 0
+
+
 @pytest.mark.upgrade("e010cb8")
 def test_an_existing_cluster_reports_crowded_voters_and_spreads_them(request: pytest.FixtureRequest) -> None:
     create: Callable[..., Cluster] = request.getfixturevalue("small_cluster")
