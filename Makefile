@@ -37,7 +37,7 @@ export QUORATE_BIN := $(CARGO_TARGET_DIR)/release/quorate
 PACKAGES := $(if $(PACKAGE),--package quorate-features --package $(patsubst quorate-cli,quorate,quorate-$(PACKAGE)),--workspace)
 CLUSTER := scripts/local-cluster.sh
 
-.PHONY: help deps build programs release test test-all check fmt-check lint deny clippy doc reference fix \
+.PHONY: help deps build programs release test test-all check fmt-check lint deny clippy doc doc-check reference fix \
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	sites sites-stop sites-clean site-kill site-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
@@ -92,6 +92,9 @@ clippy: deps ## Lint the Rust code
 doc: deps ## Build the Rust documentation and fail on warnings
 	@export RUSTDOCFLAGS="-D warnings" && $(BUILD) doc --release --locked --workspace --exclude quorate-simulation --exclude quorate-jepsen \
 		--no-deps --document-private-items
+
+doc-check: ## Check the Rust documentation without rendering it
+	@RUSTDOC="$(CURDIR)/scripts/lint/rustdoc.sh" $(MAKE) doc
 
 reference: deps ## Regenerate docs/reference/ and the OpenAPI documents from the code
 	@export QUORATE_UPDATE_REFERENCE=1 && $(BUILD) test --release --locked --workspace $(FEATURES) --lib is_up_to_date
