@@ -232,17 +232,20 @@ impl Replica {
     }
 
     /// Rejects new client writes while too many commits are pending. Waiting would only lengthen
-    /// the queue, and repairs need capacity too. A clone or a rolled-back node rejects all writes.
+    /// the queue, and repairs need capacity too. A clone or a rolled-back node always rejects them.
     pub(in crate::tables) fn check_admission(
         &self,
         purpose: WritePurpose,
     ) -> Result<(), ReplicationError> {
+        if purpose.begun().is_none() {
+            return Ok(());
+        }
         if self.electorates().witness().is_some_and(|it| it.is_disputed()) {
             let reason = "the data directory was rolled back or cloned".to_owned();
             return Err(ReplicationError::Busy(reason));
         }
         let waiting = self.rows.waiting();
-        if purpose.begun().is_none() || waiting < CLIENT_COMMITS_MAX {
+        if waiting < CLIENT_COMMITS_MAX {
             return Ok(());
         }
         Err(ReplicationError::Busy(format!("{waiting} writes are queued for the node's disk")))
