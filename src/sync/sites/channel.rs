@@ -40,8 +40,8 @@ use super::sync::STATUS_ROUTE;
 const CALL_PREFIX: &str = "/.quorate/site/v1/";
 /// The prefix of the routes that are authenticated with an invitation instead of the site key.
 const JOIN_PREFIX: &str = "join-";
-/// The header that marks a call as rejected before it was processed.
-const REJECTED_HEADER: &str = "x-quorate-site-rejected";
+/// The header that marks a request as rejected before it was processed.
+pub(super) const REJECTED_HEADER: &str = "x-quorate-site-rejected";
 /// The maximum size of a call or of its response, in bytes.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// The time limit for receiving the body of a call.
@@ -192,6 +192,10 @@ impl Sites {
             let request = Request::from_parts(parts.clone(), body);
             match self.send_to((peer, endpoint), &self.envelope(peer), request).await {
                 Err(error) if is_unsent(&error) && slot.lock().is_some() => failure = error,
+                Ok(response) if response.headers().contains_key(REJECTED_HEADER) => {
+                    self.avoid(endpoint);
+                    return Ok(response);
+                }
                 result => return result,
             }
         }

@@ -19,6 +19,7 @@ use crate::bucket_replication::exact::{
     RequestToken, Sent, receive, send_change,
 };
 use crate::sites::Sites;
+use crate::sites::channel::REJECTED_HEADER;
 use quorate_base::env::log;
 use quorate_base::types::{BucketId, Key};
 use quorate_catalog::{
@@ -167,6 +168,12 @@ impl Placements {
         sender: String,
         request: Request<Body>,
     ) -> Response<Body> {
+        if let Some(reason) = self.catalog.registry().unready_locally() {
+            // The sender then prefers the other nodes of this site.
+            let mut response = rejection(StatusCode::CONFLICT, reason);
+            response.headers_mut().insert(REJECTED_HEADER, 1.into());
+            return response;
+        }
         let (parts, body) = request.into_parts();
         let (bucket, token) = match self.admit_replica(&sender, &parts.headers) {
             Ok(admitted) => admitted,
