@@ -1,6 +1,7 @@
 //! The audit that ends each round. It reads what every cluster stores, because requests to the
 //! frontends would be forwarded to the home.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -64,10 +65,7 @@ impl Run {
     pub(super) async fn audit(&self) -> anyhow::Result<()> {
         self.settle().await?;
         self.note("the audit starts");
-        let contents = self
-            .deployment
-            .eventually(COMPARISON_TIMEOUT, async || self.agreed_contents().await)
-            .await?;
+        let contents = self.await_agreement().await?;
         let now = self.now();
         self.ledger.borrow_mut().audits.push(now);
         self.deployment.eventually(SETTLE_TIMEOUT, async || self.collect_conflicts().await).await?;
@@ -97,6 +95,23 @@ impl Run {
             .filter(|it| !it.is_entry())
             .map(|write| write.key.clone())
             .collect()
+    }
+
+    /// Returns the contents on which the sites agree. Lifecycle rules can cause one short difference
+    /// after another, so the comparison starts again for as long as it ends with a new one.
+    async fn await_agreement(&self) -> anyhow::Result<Contents> {
+        let deadline = self.now() + SETTLE_TIMEOUT;
+        loop {
+            let first = OnceCell::new();
+            let compare = async || {
+                let contents = self.agreed_contents().await;
+                contents.inspect_err(|error| drop(first.set(error.to_string())))
+            };
+            match self.deployment.eventually(COMPARISON_TIMEOUT, compare).await {
+                Err(last) if first.get() != Some(&last.to_string()) && self.now() < deadline => {}
+                result => return result,
+            }
+        }
     }
 
     async fn agreed_contents(&self) -> anyhow::Result<Contents> {

@@ -159,6 +159,17 @@ impl Run {
         }
     }
 
+    /// Works like [`Run::report`] for an isolated site, which can change a placement only if it is
+    /// the principal or replaces it.
+    fn report_isolated(&self, command: &'static str, result: anyhow::Result<()>) {
+        match result {
+            Err(error) if format!("{error:#}").contains("principal") => {
+                self.note(&format!("{command}: {error:#}"));
+            }
+            result => self.report(command, result),
+        }
+    }
+
     fn isolate(&self, site: &Site) {
         self.note(&format!("{} is isolated", site.name));
         for other in self.sites() {
@@ -192,15 +203,11 @@ impl Run {
             }
             2 => {
                 let none = SetPlacementRequest { copies: Some(Vec::new()), ..<_>::default() };
-                // An isolated site can change a placement only if it is the principal.
-                match set_placement(home, BUCKET, none).await {
-                    Err(error) if format!("{error:#}").contains("principal") => {
-                        self.note(&format!("the copies stay: {error:#}"))
-                    }
-                    result => self.report("dropped copies", result),
-                }
+                self.report_isolated("dropped copies", set_placement(home, BUCKET, none).await);
             }
-            3 => self.report("mutual failovers", self.fail_over(survivor.name, home).await),
+            3 => {
+                self.report_isolated("mutual failovers", self.fail_over(survivor.name, home).await)
+            }
             _ => {}
         }
         self.report("failovers", self.fail_over(home.name, survivor).await);
@@ -237,6 +244,10 @@ impl Run {
     pub(super) async fn give_up(&self, lost: &'static str) -> anyhow::Result<()> {
         let survivor = &self.sites()[0];
         let remove = async || {
+            // A removal with an unknown outcome may have taken effect.
+            if survivor.services()?.sites().list().is_some_and(|it| it.site(lost).is_none()) {
+                return Ok(());
+            }
             self.fail_over(lost, survivor).await?;
             survivor
                 .command(
