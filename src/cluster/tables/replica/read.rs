@@ -11,7 +11,7 @@ use quorate_store::{Batch, Cached, Family, RowUpdate, StoreError};
 
 use super::error::ReplicationError;
 use super::local::Replica;
-use super::message::{ReadDetail, ScanRequest};
+use super::message::{ReadDetail, ScanRequest, SliceRequest};
 use super::row_format::{record_in, record_of};
 use super::row_key::RowKey;
 use super::scan_codec::{ScanItem, SliceRows, Tombstone};
@@ -190,19 +190,8 @@ impl Replica {
             let (mut slices, mut corrupt) = (Vec::with_capacity(locations.len()), Vec::new());
             for (slice, location) in scan.slices.iter().zip(&locations) {
                 let found = scan_slice(&rows, &*schema, &scan, slice, location)?;
-                for item in found.items.iter().filter(|_| scan.want != ReadDetail::Digest) {
-                    // A live row lacks its record only if that record cannot be decoded.
-                    if let ScanItem::Row {
-                        sort, tombstone: Tombstone::Live, record: None, ..
-                    } = item
-                    {
-                        let (routing, sort) = (slice.routing.clone(), Bytes::copy_from_slice(sort));
-                        corrupt.push((
-                            RowKey { table: scan.table, routing, sort },
-                            location.partition,
-                        ));
-                    }
-                }
+                corrupt
+                    .extend(corrupt_rows(&scan, slice, &found).map(|it| (it, location.partition)));
                 slices.push(found);
             }
             Ok::<_, StoreError>((slices, corrupt))
@@ -211,6 +200,21 @@ impl Replica {
         corrupt.iter().for_each(|(row, partition)| self.damage.rows.enqueue(row, *partition));
         Ok(slices)
     }
+}
+
+/// Returns the live rows that lack their requested record, because it cannot be decoded.
+fn corrupt_rows(
+    scan: &ScanRequest,
+    slice: &SliceRequest,
+    found: &SliceRows,
+) -> impl Iterator<Item = RowKey> {
+    found.items.iter().filter(move |_| scan.want != ReadDetail::Digest).filter_map(move |item| {
+        let ScanItem::Row { sort, tombstone: Tombstone::Live, record: None, .. } = item else {
+            return None;
+        };
+        let (routing, sort) = (slice.routing.clone(), Bytes::copy_from_slice(sort));
+        Some(RowKey { table: scan.table, routing, sort })
+    })
 }
 
 /// Verifies inline bytes against the length and checksum in their record.
