@@ -245,7 +245,7 @@ impl Run {
         let survivor = &self.sites()[0];
         let remove = async || {
             // A removal with an unknown outcome may have taken effect.
-            if survivor.services()?.sites().list().is_some_and(|it| it.site(lost).is_none()) {
+            if survivor.node()?.sites().list().is_some_and(|it| it.site(lost).is_none()) {
                 return Ok(());
             }
             self.fail_over(lost, survivor).await?;
