@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the lints of rustdoc without rendering any page, for `make doc-check`. Rendering rewrites the search index after
-# each crate, which takes most of the time. The option is unstable, so only this process enables unstable options.
+# Runs the lints of rustdoc without rendering any page, for `make doc-check`. The option is unstable, so only this
+# process enables unstable options.
 set -euo pipefail
 
 RUSTC_BOOTSTRAP=1 exec rustdoc -Z unstable-options --check "$@"
