@@ -370,13 +370,14 @@ fn paused_sole_node_acknowledges_no_increment_that_would_vanish() {
 
 #[test]
 fn two_nodes_write_after_a_power_failure_or_report_that_they_cannot() {
-    for (difference, can_write) in [(8_000, true), (DECADE, false)] {
+    let cases = [(2 * HOUR, 8_000, true), (2 * HOUR, DECADE, false), (-DECADE, 8_000, false)];
+    for (downtime, difference, can_write) in cases {
         with_cluster(2, 15, |harness| async move {
             let bucket = harness.bucket(Level::Strong).await;
             harness.sleep(15).await;
             harness.crash(2);
-            harness.reboot_with_jump(1, 2 * HOUR).await;
-            harness.reboot_with_jump(2, 2 * HOUR + difference).await;
+            harness.reboot_with_jump(1, downtime).await;
+            harness.reboot_with_jump(2, downtime + difference).await;
             harness.sleep(20).await;
 
             for node in [harness.node(1), harness.node(2)] {

@@ -191,7 +191,7 @@ impl Estimate {
             // No majority can disagree with half of the members.
             let is_half = 2 * (peers.len() + 1) >= members;
             self.set(system, if is_half { Basis::Agreed } else { Basis::Assumed });
-        } else if !peers.is_empty() && peers.iter().all(is_near) {
+        } else if !peers.is_empty() && peers.iter().all(is_near) && is_possible(&system) {
             // Clocks drift apart during a power failure, which must not stop all writes.
             self.set(system, Basis::Assumed);
         }
