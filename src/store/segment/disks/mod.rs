@@ -129,6 +129,8 @@ struct Inner {
     reads: Mutex<BTreeMap<DiskId, Arc<Semaphore>>>,
     /// The online disks that currently do not respond.
     stalled: Mutex<BTreeSet<DiskId>>,
+    /// Notified while a disk is stalled.
+    stall_signal: Notify,
     /// The free space of the disk that holds the metadata store.
     metadata_headroom: Arc<Headroom>,
     limit: CapacityLimit,
@@ -226,6 +228,7 @@ impl Disks {
             routes: Mutex::default(),
             reads: Mutex::default(),
             stalled: Mutex::default(),
+            stall_signal: Notify::new(),
             metadata_headroom,
             limit: CapacityLimit::default(),
             media: OnceLock::new(),

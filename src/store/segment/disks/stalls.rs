@@ -30,7 +30,11 @@ impl Disks {
     /// Replaces the set of stalled disks.
     #[doc(hidden)]
     pub fn set_stalled(&self, disks: BTreeSet<DiskId>) {
+        let is_any_stalled = !disks.is_empty();
         *self.inner.stalled.lock() = disks;
+        if is_any_stalled {
+            self.inner.stall_signal.notify_waiters();
+        }
     }
 
     /// Removes the stalled disks from `logs`, unless no other disk has free space.

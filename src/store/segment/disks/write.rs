@@ -5,6 +5,7 @@
 //! On a node with fast disks, this applies within the [medium](super::media) of the extent.
 
 use bytes::Bytes;
+use futures_util::future::select;
 
 use super::roster::Role;
 use super::{DiskTopology, Disks};
@@ -212,7 +213,8 @@ impl Disks {
             if !may_spill || measured.contains(&log.disk()) {
                 return Ok(log);
             }
-            Box::pin(log.inner.headroom.remeasure()).await;
+            let stall = Box::pin(self.inner.stall_signal.notified());
+            select(Box::pin(log.inner.headroom.remeasure()), stall).await;
             measured.push(log.disk());
         }
     }
