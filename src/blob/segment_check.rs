@@ -139,7 +139,11 @@ impl FileCursor {
         for _ in 0..self.due.map_or(usize::MAX, |_| MEASURED_FILES) {
             let has_time = clock.monotonic().since(now) < CHECK_TIME_MAX;
             let Some(number) = self.remaining.pop_if(|_| has_time) else { break };
-            log.check_files(vec![number]).await?;
+            let checked = log.check_files(vec![number]).await;
+            if matches!(checked, Err(StoreError::TooManyFiles { .. })) {
+                self.remaining.push(number);
+            }
+            checked?;
         }
         if self.due.is_some() || self.remaining.is_empty() {
             let pause = PAUSE_PER_FILE * u32::try_from(all.len()).unwrap_or(u32::MAX);
