@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 
 use crate::error::CatalogError;
 use crate::row_keys::{after_part, part_number, part_row, parts_prefix, upload_row};
@@ -28,6 +29,8 @@ use super::parts::{CompletedPart, StoredPart};
 
 /// The ratio of the request timeout to the wait for more replicas than the bucket's level requires.
 const WIDE_SCAN_DIVISOR: u32 = 8;
+/// The number of parts whose later records are searched for at once.
+const CONCURRENT_CHECKS: usize = 256;
 
 impl Uploads<'_> {
     pub(super) async fn read_upload(
@@ -83,6 +86,7 @@ impl Uploads<'_> {
         let parts = self.scan_parts(bucket, key, upload, 0, usize::from(u16::MAX)).await?;
         let mut parts: BTreeMap<u16, StoredPart> =
             parts.into_iter().map(|part| (part.summary.number, part)).collect();
+        let mut missed = Vec::new();
         for CompletedPart { number, etag, .. } in listed {
             let scanned = parts.get(number);
             if scanned.is_some_and(|part| part.summary.etag == *etag) {
@@ -97,10 +101,16 @@ impl Uploads<'_> {
             let row = part_row(bucket, key, upload, *number);
             let found = self.search(bucket, &row, &is_wanted).await?;
             let Some(part) = found.as_ref().and_then(decode) else { break };
-            if self.is_superseded(bucket, &row, &part).await {
-                break;
-            }
-            parts.insert(*number, part);
+            missed.push((row, part));
+        }
+        // A silent node delays each batch once.
+        while !missed.is_empty() {
+            let batch = missed.split_off(missed.len().saturating_sub(CONCURRENT_CHECKS));
+            let checks: Vec<_> =
+                batch.iter().map(|it| self.is_superseded(bucket, &it.0, &it.1)).collect();
+            let are_superseded = join_all(checks).await;
+            let valid = batch.into_iter().zip(are_superseded).filter(|it| !it.1);
+            parts.extend(valid.map(|((_, part), _)| (part.summary.number, part)));
         }
         Ok(parts)
     }
