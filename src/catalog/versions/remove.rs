@@ -379,6 +379,8 @@ impl Catalog {
         Ok(())
     }
 
+    /// Returns the newest version below the current one. A row above it was received but never
+    /// linked, so no other site learns of it from this one, and only its link may make it current.
     async fn newest_row(
         &self,
         bucket: &BucketRecord,
@@ -389,7 +391,7 @@ impl Catalog {
         let mut rows = VersionCursor::of_key(&object, ReplicationParams::of(bucket));
         while let Some((name, row)) = rows.next_of(&self.coordinator, &object.sort).await? {
             let stored = row.stored.filter(|stored| {
-                version_state.is_valid_row(name, stored) && name != version_state.name
+                version_state.is_valid_row(name, stored) && name < version_state.name
             });
             if let Some(stored) = stored {
                 return Ok(Some((name, stored)));
