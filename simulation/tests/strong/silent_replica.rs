@@ -167,6 +167,8 @@ fn write_that_was_read_and_overwritten_is_not_repeated() {
             network.set_deaf(id(2), 0);
             assert_eq!(harness.text(2, "k").await.as_deref(), Some("first"));
             harness.put(2, "k", "second", WriteCondition::Always).await.unwrap();
+            // R13 uses the evidence of the last promise, which must come from the observed replica.
+            harness.cluster.world().slow_disk(id(1), Duration::from_millis(30));
         };
 
         let first = Box::pin(harness.put(1, "k", "first", WriteCondition::Always));
