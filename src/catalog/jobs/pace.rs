@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::service::Catalog;
-use quorate_base::env::Monotonic;
+use quorate_base::env::{Backlog, Monotonic, Pacer};
 
 /// The longest proportional pause, so that one stalled read does not suspend a job.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -13,21 +13,34 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pace {
     pause_factor: u32,
+    backlog: Option<Backlog>,
 }
 
 impl Pace {
     /// The pace of a job that pauses only for clients.
-    pub const FULL: Self = Self { pause_factor: 0 };
-    /// The pace of a job that must keep up with writes.
-    pub const HALF: Self = Self { pause_factor: 1 };
+    pub const FULL: Self = Self { pause_factor: 0, backlog: None };
+    /// The pace of a job that works for half of the time.
+    pub const HALF: Self = Self { pause_factor: 1, backlog: None };
     /// The pace of a job that can wait.
-    pub const TENTH: Self = Self { pause_factor: 9 };
+    pub const TENTH: Self = Self { pause_factor: 9, backlog: None };
+
+    /// Returns the pace of a job that pauses for clients only while its backlog is not late.
+    pub(crate) const fn of(backlog: Backlog) -> Self {
+        Self { pause_factor: 0, backlog: Some(backlog) }
+    }
 }
 
 impl Catalog {
-    /// Returns the pause that client requests currently need. It grows with the pending commits.
+    /// Returns this node's pacer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn pacer(&self) -> &Pacer {
+        self.coordinator.replica().pacer()
+    }
+
+    /// Returns the pause that client requests currently need after one page of work.
     pub(crate) fn pause_for_clients(&self) -> Duration {
-        Duration::from_millis(u64::from(self.coordinator.replica().pause_millis()))
+        self.pacer().pause()
     }
 
     /// Sleeps while this node is busy with client requests.
@@ -45,7 +58,9 @@ impl Catalog {
     #[must_use]
     pub fn pause_after(&self, pace: Pace, started: Monotonic) -> Duration {
         let took = self.monotonic().since(started);
-        took.saturating_mul(pace.pause_factor).min(PAUSE_MAX) + self.pause_for_clients()
+        let pacer = self.pacer();
+        let for_clients = pace.backlog.map_or_else(|| pacer.pause(), |it| pacer.pause_for(it));
+        took.saturating_mul(pace.pause_factor).min(PAUSE_MAX) + for_clients
     }
 
     /// Sleeps for the pause after a page that began at `started`.

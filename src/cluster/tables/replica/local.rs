@@ -16,7 +16,7 @@ use bytes::Bytes;
 
 use quorate_base::causality::{HybridTime, Stamp};
 use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::env::probe;
+use quorate_base::env::{Pacer, probe};
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family, RowUpdate, Rows, StoreError};
 
@@ -43,9 +43,6 @@ use super::votes::voter_state::VoterState;
 
 /// The node-local key that stores the highest HLC time assigned by this node.
 pub const HYBRID_TIME_KEY: &[u8] = b"hybrid_time";
-
-/// The longest pause that this node requests from a background sender, in milliseconds.
-const PAUSE_MILLIS_MAX: u32 = 1_000;
 
 /// The number of pending commits at which new client writes are rejected. The store itself admits
 /// 8,192.
@@ -89,6 +86,7 @@ pub struct Replica {
     /// The partitions that have changed since this node started.
     pub(in crate::tables) activity: Activity,
     pub(in crate::tables) observers: Observers,
+    pacer: Pacer,
 }
 
 /// Returns the hash that identifies a row in this node's actor table.
@@ -154,6 +152,7 @@ impl Replica {
         } = parts;
         let (damage, contested_rows) = (RowDamage::load(&rows), RepairQueue::default());
         Arc::new(Self {
+            pacer: Pacer::new(Arc::clone(&context.clock)),
             rows,
             tables,
             context,
@@ -509,11 +508,17 @@ impl Replica {
     }
 
     /// Returns how many milliseconds a background sender should pause before its next batch, to
-    /// protect client latency. The pause grows with the number of pending commits.
+    /// protect client latency.
     #[must_use]
     pub fn pause_millis(&self) -> u32 {
-        let waiting = u32::try_from(self.rows.waiting()).unwrap_or(u32::MAX);
-        waiting.saturating_mul(2).min(PAUSE_MILLIS_MAX)
+        u32::try_from(self.pacer.pause().as_millis()).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the pacer of this node's background work.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn pacer(&self) -> &Pacer {
+        &self.pacer
     }
 
     /// Notifies the watcher of a fully replicated table of a decided change, then waits until all
