@@ -90,7 +90,7 @@ groups:
         expr: quorate_disks{state=~"failed|missing|unused"} > 0
         annotations:
           summary: "A disk of this node is {{ $labels.state }}, and the remaining disks have taken over. Run 'quorate disk list'."
-      - alert: QuorateDiskSlow
+      - alert: QuorateDiskReadsSlow
         expr: quorate_disk_slow > 0
         for: 10m
         annotations:

@@ -227,3 +227,13 @@ fn alert_rules_use_only_declared_metrics() {
         assert!(is_declared, "config/alerts.yml uses the unknown metric {series}");
     }
 }
+
+#[test]
+fn alert_names_are_unique() {
+    let lines = include_str!("../../config/alerts.yml").lines();
+    let mut names = BTreeSet::new();
+    for name in lines.filter_map(|line| line.trim().strip_prefix("- alert: ")) {
+        assert!(names.insert(name), "config/alerts.yml has two alerts named {name}");
+    }
+    assert!(names.len() > 10);
+}
