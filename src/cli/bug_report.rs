@@ -29,10 +29,11 @@ use super::report::{Exit, Report};
 use super::table::format_time;
 
 /// The files that describe the whole cluster, apart from the status and the settings.
-const CLUSTER_FILES: [(&str, &Operation); 7] = [
+const CLUSTER_FILES: [(&str, &Operation); 8] = [
     ("upgrade.json", endpoints::UPGRADE_STATUS.operation),
     ("layout.json", endpoints::LAYOUT.operation),
     ("ring.json", endpoints::RING.operation),
+    ("links.json", endpoints::LINKS.operation),
     ("transfers.json", endpoints::TRANSFERS.operation),
     ("healing.json", endpoints::LIST_NODES.operation),
     ("repair.json", endpoints::REPAIR_STATUS.operation),

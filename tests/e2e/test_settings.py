@@ -164,6 +164,7 @@ def test_a_report_has_no_secrets_and_survives_the_loss_of_a_quorum(
     summary, files = report(first, tmp_path / "all.zip")
     assert summary["missing"] == [] and nodes_with_metrics(files) == ["n1", "n2", "n3"]
     assert len(json.loads(files["layout.json"])["members"]) == len(summary["nodes"]) == 3
+    assert sorted(row["name"] for row in json.loads(files["links.json"])["nodes"]) == ["n1", "n2", "n3"]
     assert f"http://(hidden)@{closed}" in files["settings.json"]
     files["config show"] = first.cli("config", "show").stdout
     files["read-only status"] = first.cli("status", "--token", "hush-0123456789abcdef", check=False).stdout
