@@ -176,6 +176,16 @@ pub const NAMED: &[Bug] = &[
         "a possible witness was not awaited",
     ),
     test(
+        ("rolled-back-node-acknowledges-extents", "A rolled-back node stores new extents."),
+        ("strong", "rollbacks::rolled_back_node_acknowledges_no_extent"),
+        "I1: a discarded copy counted",
+    ),
+    test(
+        ("rolled-back-node-confirms-hints", "A rolled-back node confirms a handoff."),
+        ("strong", "rollbacks::hints_for_a_rolled_back_node_are_kept"),
+        "I2: hints were given up",
+    ),
+    test(
         ("read-precedes-rollback-check", "A restarted node serves quorum reads at once."),
         ("strong", "rollbacks::rolled_back_node_does_not_count_in_a_strict_read"),
         "I9: the key is absent",

@@ -12,6 +12,7 @@ use futures_util::future::{Either, select};
 use tokio::sync::{mpsc, oneshot};
 
 use quorate_base::codec::{Crc32c, decode_message, encode_message};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::{ExtentId, FailureCause, NodeId, ReplicaFailures};
 use quorate_cluster::tables::ReplicaPlan;
@@ -197,6 +198,16 @@ pub(super) async fn exclude_other_writers(
     }
 }
 
+/// Fails on a clone or a rolled-back node, whose copy must neither count toward a quorum nor replace
+/// the copy of a fallback node. Such a node can still fetch extents, because no sender relies on that.
+pub(super) fn check_may_acknowledge(context: &BlobContext) -> Result<(), LaneError> {
+    if has_bug("rolled-back-node-acknowledges-extents") {
+        return Ok(());
+    }
+    let checked = context.coordinator.replica().electorates().check_copies_count();
+    checked.map_err(|error| LaneError::Failed(error.to_string()))
+}
+
 /// Writes an extent's pieces to this node's disks.
 async fn local_lane(
     context: &BlobContext,
@@ -207,6 +218,7 @@ async fn local_lane(
     let _write_guard = exclude_other_writers(context, extent).await?;
     let result = async {
         while let Some(piece) = pieces.recv().await {
+            check_may_acknowledge(context)?;
             match piece {
                 Piece::Chunk { number, crc, payload } => {
                     let append = context.segments.append(extent, LOCAL_SLOT, number, crc, payload);

@@ -13,7 +13,7 @@ use super::context::BlobContext;
 use super::erasure::{FragmentRebuilder, FragmentSource};
 use super::extent::{CHUNK_BYTES, LOCAL_SLOT, READ_BATCH_CHUNKS};
 use super::flow_control::wait_for_credit;
-use super::lane::{LaneError, exclude_other_writers, lane_reply};
+use super::lane::{LaneError, check_may_acknowledge, exclude_other_writers, lane_reply};
 use super::probe::ExtentProber;
 use super::registrar::ExtentRegistrar;
 use super::small_body::store_small_body;
@@ -150,6 +150,7 @@ impl BlobServer {
         loop {
             let header = stream.receiver.next().await.map_err(broken)?.ok_or_else(ended)?;
             let payload = stream.receiver.next().await.map_err(broken)?.ok_or_else(ended)?;
+            check_may_acknowledge(&self.context)?;
             match PieceHeader::decode(&header) {
                 Some(PieceHeader::Chunk { number, crc }) if payload.len() <= CHUNK_BYTES => {
                     self.context.segments.append(extent, LOCAL_SLOT, number, crc, payload).await?;

@@ -27,7 +27,7 @@ use quorate_network::net::Message;
 use super::context::BlobContext;
 use super::error::BlobError;
 use super::extent::{BlobWriteParams, CHUNK_BYTES, ExtentRecord, ExtentRef, LOCAL_SLOT};
-use super::lane::{LaneError, lane_result, quorum_error};
+use super::lane::{LaneError, check_may_acknowledge, lane_result, quorum_error};
 use super::placement::Placement;
 use super::wire::{BLOB_SERVICE, BlobRequest, STALL_MAX};
 
@@ -141,6 +141,7 @@ pub(super) async fn store_small_body(
     body: &Bytes,
     record: Bytes,
 ) -> Result<(), LaneError> {
+    check_may_acknowledge(context)?;
     let chunks: Vec<(Crc32c, Bytes)> = checksums
         .iter()
         .enumerate()

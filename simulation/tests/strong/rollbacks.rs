@@ -3,13 +3,16 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join;
+use quorate_base::types::Medium;
+use quorate_blob::{BlobWriteParams, ObjectName};
 use quorate_catalog::{CatalogError, WriteCondition};
 use quorate_cluster::tables::Level;
 use quorate_simulation::cluster::{PowerMode, Speed, Volume};
-use quorate_store::CommitId;
+use quorate_store::{CommitId, Family};
 
-use crate::strong::harness::{TestCluster, id, with_cluster};
+use crate::strong::harness::{TestCluster, id, with_cluster, with_cluster_of};
 
 async fn pause(harness: &TestCluster, millis: u64) {
     harness.cluster.world().time().sleep(Duration::from_millis(millis)).await;
@@ -226,5 +229,71 @@ fn rejected_copy_stores_nothing_and_does_not_condemn_the_intact_directory() {
 
         harness.sleep(10).await;
         assert!(!is_stopped(&harness, 3));
+    });
+}
+
+/// Returns whether a small extent and a streamed extent reach their quorums.
+async fn write_extents(harness: &TestCluster, via: u8) -> [bool; 2] {
+    let (node, body) = (harness.node(via), Bytes::from(vec![7_u8; 50_000]));
+    let params = BlobWriteParams {
+        object: ObjectName { routing: vec![1_u8; 18].into(), sort: Bytes::from_static(b"key") },
+        begun: node.coordinator.context().now(),
+        n: 3,
+        level: Level::Strict,
+        code: None,
+        medium: Medium::default(),
+    };
+    let small = node.blobs.put_small(params.clone(), body.clone()).await.is_ok();
+    let mut writer = node.blobs.writer(params);
+    [small, writer.push(body).await.is_ok() && writer.finish().await.is_ok()]
+}
+
+#[test]
+fn rolled_back_node_acknowledges_no_extent() {
+    with_cluster(13, Level::Strict, |harness| async move {
+        lose_one_write(&harness, 1).await;
+        harness.start(3).await;
+        harness.sleep(5).await;
+        assert!(is_stopped(&harness, 3));
+
+        for via in [1, 3] {
+            let written = write_extents(&harness, via).await;
+            assert_eq!(written, [false; 2], "I1: a discarded copy counted via node {via}");
+        }
+
+        harness.start(2).await;
+        harness.sleep(5).await;
+        assert_eq!(write_extents(&harness, 1).await, [true; 2]);
+    });
+}
+
+#[test]
+fn hints_for_a_rolled_back_node_are_kept() {
+    with_cluster_of(4, 14, Level::Eventual, |harness| async move {
+        let count = |node, family| {
+            harness.cluster.rows(id(node)).keys().filter(|key| key.0 == family).count()
+        };
+        let hints = || [1, 2, 4].map(|node| count(node, Family::Hints));
+        let put_all = async || {
+            for number in 0..12 {
+                harness.put(1, &number.to_string(), "v", WriteCondition::Always).await.unwrap();
+            }
+            harness.sleep(5).await;
+        };
+        harness.sleep(15).await;
+        let snapshot = harness.cluster.snapshot(id(3)).unwrap();
+        put_all().await;
+        harness.cluster.roll_back(id(3), &snapshot);
+        harness.sleep(20).await;
+        put_all().await;
+        let before = hints();
+        assert_ne!(before, [0; 3]);
+
+        harness.start(3).await;
+
+        harness.sleep(15).await;
+        assert!(is_stopped(&harness, 3));
+        assert_eq!(hints(), before, "I2: hints were given up");
+        assert!(count(3, Family::Objects) > 0, "the node must still accept repairs");
     });
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, probe};
 use quorate_base::ring::{Epoch, Layout, Partition};
 use quorate_base::types::NodeId;
@@ -194,9 +195,11 @@ impl QuorumCoordinator {
                 if let Err(error) = &written {
                     log::debug!(%error, "failed to merge a handed-off row");
                 }
-                // A replica that is being rebuilt must not confirm the row, because the sender may
-                // hold the only other copy.
-                written.is_ok() && counted
+                // A replica that is being rebuilt, or is about to be discarded, must not confirm the
+                // row, because the sender may hold the only other copy.
+                let is_kept = self.replica.electorates().check_copies_count().is_ok()
+                    || has_bug("rolled-back-node-confirms-hints");
+                written.is_ok() && counted && is_kept
             });
         }
         // Write the rows concurrently, so that they share one sync.

@@ -239,10 +239,7 @@ impl Replica {
         if purpose.begun().is_none() {
             return Ok(());
         }
-        if self.electorates().witness().is_some_and(|it| it.is_disputed()) {
-            let reason = "the data directory was rolled back or cloned".to_owned();
-            return Err(ReplicationError::Busy(reason));
-        }
+        self.electorates().check_copies_count()?;
         let waiting = self.rows.waiting();
         if waiting < CLIENT_COMMITS_MAX {
             return Ok(());

@@ -147,6 +147,19 @@ impl VoterState {
         self.witness.get().map(|witness| &**witness)
     }
 
+    /// Checks that other nodes may rely on a copy that this node stores.
+    ///
+    /// # Errors
+    /// Returns [`ReplicationError::Busy`] if the data directory is about to be discarded.
+    #[doc(hidden)]
+    pub fn check_copies_count(&self) -> Result<(), ReplicationError> {
+        if self.witness().is_some_and(Witness::is_disputed) {
+            let reason = "the data directory was rolled back or cloned".to_owned();
+            return Err(ReplicationError::Busy(reason));
+        }
+        Ok(())
+    }
+
     fn check_not_rolled_back(&self) -> Result<(), ReplicationError> {
         let error = || ReplicationError::Busy("the data directory was rolled back".to_owned());
         self.witness().and_then(Witness::reporter).map_or(Ok(()), |_| Err(error()))
