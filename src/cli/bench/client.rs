@@ -30,6 +30,13 @@ pub(super) enum Failure {
     Corruption(String),
 }
 
+impl Failure {
+    /// Returns whether the response had the status 404.
+    pub(super) fn is_not_found(&self) -> bool {
+        matches!(self, Self::Request(kind) if kind.starts_with("404"))
+    }
+}
+
 impl From<TransportError> for Failure {
     fn from(error: TransportError) -> Self {
         Self::Request(error.to_string())
@@ -90,10 +97,11 @@ impl BenchClient {
         bail!("cannot create bucket '{}': {cause}", self.bucket)
     }
 
-    /// Writes `size` bytes of content derived from `key`, subject to `condition`.
+    /// Writes `size` bytes of `content` to `key`, subject to `condition`.
     pub(super) async fn put(
         &self,
         key: &str,
+        content: Content,
         size: u64,
         condition: Condition<'_>,
     ) -> Result<Transferred, Failure> {
@@ -101,26 +109,37 @@ impl BenchClient {
             method: Method::PUT,
             target: self.path(key),
             headers: condition.header().into_iter().collect(),
-            body: ContentBody::new(Content::for_key(key), size),
+            body: ContentBody::new(content, size),
         })
         .await?;
         Ok(Transferred { bytes: size })
     }
 
     /// Reads `key` and verifies every byte.
-    pub(super) async fn get(&self, key: &str, size: u64) -> Result<Transferred, Failure> {
+    pub(super) async fn get(
+        &self,
+        key: &str,
+        content: Content,
+        size: u64,
+    ) -> Result<Transferred, Failure> {
         let deadline = self.clock.monotonic() + REQUEST_TIMEOUT;
-        let read = timeout_at(&*self.clock, deadline, self.read_and_verify(key, size)).await;
+        let read =
+            timeout_at(&*self.clock, deadline, self.read_and_verify(key, content, size)).await;
         read.unwrap_or_else(|| Err(TransportError::TooLate(REQUEST_TIMEOUT).into()))
     }
 
-    async fn read_and_verify(&self, key: &str, size: u64) -> Result<Transferred, Failure> {
+    async fn read_and_verify(
+        &self,
+        key: &str,
+        content: Content,
+        size: u64,
+    ) -> Result<Transferred, Failure> {
         let request = ClientRequest { target: self.path(key), ..ClientRequest::default() };
         let response = self.client.send(self.endpoint(), request).await?;
         if !response.status().is_success() {
             return Err(Failure::Request(failure_kind(&HttpResponse::of(response).await?)));
         }
-        let (content, mut position) = (Content::for_key(key), 0);
+        let mut position = 0;
         let mut body = response.into_body();
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| TransportError::CutShort(error.to_string()))?;

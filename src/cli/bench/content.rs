@@ -36,6 +36,11 @@ impl Content {
         Self { seed }
     }
 
+    /// Returns an unrelated stream for each `version` of the same key.
+    pub(super) fn version(self, version: u64) -> Self {
+        Self { seed: mix(self.seed ^ version) }
+    }
+
     /// Returns the S3 ETag of the first `size` bytes, which is their quoted MD5.
     pub(super) fn etag(self, size: u64) -> String {
         let (mut md5, mut position) = (Md5::default(), 0);

@@ -16,7 +16,7 @@ use quorate_network::client::Condition;
 
 use super::client::{BenchClient, Failure, Transferred};
 use super::content::{Content, mix};
-use super::stats::Histogram;
+use super::stats::{Histogram, Interval};
 use super::{Api, BenchArgs, DEFAULT_KEYS, Operation};
 
 /// Number of workers that write the initial objects before a measurement.
@@ -39,6 +39,8 @@ pub(super) struct RunResults {
     pub(super) errors: BTreeMap<String, u64>,
     /// Descriptions of the first few responses that contained wrong data.
     pub(super) corruptions: Vec<String>,
+    /// Throughput and latency over time. Only the sustained workload records them.
+    pub(super) timeline: Vec<Interval>,
 }
 
 impl RunResults {
@@ -52,7 +54,7 @@ impl RunResults {
         self.by_operation.values().map(|(_, bytes)| bytes).sum()
     }
 
-    fn record_success(
+    pub(super) fn record_success(
         &mut self,
         operation: Operation,
         latency: Duration,
@@ -64,7 +66,7 @@ impl RunResults {
         *bytes += transferred.bytes;
     }
 
-    fn record_failure(&mut self, failure: Failure) {
+    pub(super) fn record_failure(&mut self, failure: Failure) {
         let kind = match failure {
             Failure::Corruption(description) => {
                 if self.corruptions.len() < MAX_CORRUPTION_REPORTS {
@@ -305,7 +307,10 @@ impl LoadGenerator {
                 let etag = Content::for_key(&self.key(index)).etag(self.size);
                 self.put(index, Condition::Matches(&etag)).await
             }
-            Operation::Get | Operation::Mixed => self.client.get(&self.key(index), self.size).await,
+            Operation::Get | Operation::Mixed | Operation::Sustained | Operation::Verify => {
+                let key = self.key(index);
+                self.client.get(&key, Content::for_key(&key), self.size).await
+            }
             Operation::Delete => self.client.delete(&self.key(index)).await,
             Operation::List => {
                 let expected = self.keys.unwrap_or(DEFAULT_KEYS).min(1_000);
@@ -330,7 +335,8 @@ impl LoadGenerator {
     }
 
     async fn put(&self, index: u64, condition: Condition<'_>) -> Result<Transferred, Failure> {
-        self.client.put(&self.key(index), self.size, condition).await
+        let key = self.key(index);
+        self.client.put(&key, Content::for_key(&key), self.size, condition).await
     }
 
     async fn progress_line(self: Arc<Self>, start: Monotonic) {

@@ -7,6 +7,8 @@
 //! 2. The client runs on one thread and reuses its connections. Its CPU time is reported separately
 //!    from the servers' CPU time.
 //! 3. Failed requests are counted by kind and are excluded from the latencies.
+//!
+//! The sustained workload has its own rules for content and failures, which `sustained.rs` lists.
 
 mod client;
 mod content;
@@ -14,11 +16,13 @@ mod kv;
 mod load;
 mod report;
 mod stats;
+mod sustained;
 mod usage;
 
 #[cfg(test)]
 mod tests;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,6 +42,7 @@ use super::value_parsers;
 use client::BenchClient;
 use load::{LoadGenerator, RunResults};
 use report::BenchReport;
+use sustained::Phase;
 use usage::Usage;
 
 /// Default number of keys for workloads that need existing objects.
@@ -66,7 +71,8 @@ pub(super) struct BenchArgs {
     /// Bucket to use; created if it does not exist
     #[arg(long)]
     bucket: String,
-    /// Size of each object, such as 4KiB or 64MiB
+    /// Size of each object, such as 4KiB or 64MiB; in the sustained workload, 28% of the objects are
+    /// 16 times as large, and 2% are 256 times as large
     #[arg(long, default_value = "4KiB")]
     size: ByteCount,
     /// Number of concurrent requests
@@ -93,6 +99,14 @@ pub(super) struct BenchArgs {
     /// the get workload, this measures first reads
     #[arg(long)]
     once: bool,
+    /// Maximum number of requests per second, for the sustained and verify workloads [default:
+    /// unlimited]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    rate: Option<u32>,
+    /// File in which the sustained workload records its objects when it ends; the verify workload
+    /// and --skip-fill read the file
+    #[arg(long, value_name = "FILE")]
+    state: Option<PathBuf>,
     /// Process ID of a local server; its CPU time and memory are reported, summed over all given
     /// processes
     #[arg(long = "pid", value_name = "PID", num_args = 1..)]
@@ -131,6 +145,11 @@ pub(super) enum Operation {
     List,
     /// Delete each object once
     Delete,
+    /// Read, overwrite, list, delete and create objects with hash-like keys, while the amount of
+    /// live data stays constant
+    Sustained,
+    /// Read and verify every object that the sustained workload recorded in --state
+    Verify,
 }
 
 impl Operation {
@@ -145,6 +164,13 @@ pub(super) async fn run(args: BenchArgs, output: OutputFormat) -> anyhow::Result
     let clock = Arc::new(OsClock::new());
     let bucket = (args.api, args.bucket.as_str());
     let client = Arc::new(BenchClient::new(&args.endpoints, bucket, &args.signing, clock.clone())?);
+    let is_sustained = matches!(args.operation, Operation::Sustained | Operation::Verify);
+    if is_sustained && args.api == Api::Kv {
+        bail!("the sustained and verify workloads require --api s3");
+    }
+    if !is_sustained && (args.rate.is_some() || args.state.is_some()) {
+        bail!("--rate and --state require the sustained or verify workload");
+    }
     let is_swap = args.api == Api::Kv && args.operation == Operation::Replace;
     if is_swap && args.keys.unwrap_or(DEFAULT_KEYS) < u64::from(args.concurrency) {
         bail!("--keys must be at least --concurrency, because each worker swaps its own keys");
@@ -153,6 +179,9 @@ pub(super) async fn run(args: BenchArgs, output: OutputFormat) -> anyhow::Result
         (Api::S3, Some(_)) => bail!("--kv requires --api kv"),
         (Api::S3, None) => client.ensure_bucket().await?,
         (Api::Kv, mode) => client.ensure_kv_bucket(mode.unwrap_or(KvModeArg::Strong)).await?,
+    }
+    if is_sustained {
+        return run_sustained(&client, &clock, &args, output).await;
     }
     let load = Arc::new(LoadGenerator::new(client, clock, &args));
     let tasks = TokioTasks::current();
@@ -168,6 +197,24 @@ pub(super) async fn run(args: BenchArgs, output: OutputFormat) -> anyhow::Result
     let servers = Usage::for_pids(&args.pids)?.since(&before);
     let client = Usage::for_current_process()?.since(&own_before);
     summarize(&args, results, client, servers, output)
+}
+
+async fn run_sustained(
+    client: &BenchClient,
+    clock: &OsClock,
+    args: &BenchArgs,
+    output: OutputFormat,
+) -> anyhow::Result<Report> {
+    let mut population = Phase::new(client, clock, args).prepare().await?;
+    let before = Usage::for_pids(&args.pids)?;
+    let own_before = Usage::for_current_process()?;
+    let results = Phase::new(client, clock, args).measure(&mut population).await?;
+    if let (Operation::Sustained, Some(path)) = (args.operation, &args.state) {
+        population.save(path)?;
+    }
+    let servers = Usage::for_pids(&args.pids)?.since(&before);
+    let own = Usage::for_current_process()?.since(&own_before);
+    summarize(args, results, own, servers, output)
 }
 
 fn summarize(

@@ -8,7 +8,7 @@ use crate::cli::table::Table;
 use quorate_base::types::ByteCount;
 
 use super::load::RunResults;
-use super::stats::Latencies;
+use super::stats::{Histogram, Interval, Latencies};
 use super::usage::Usage;
 use super::{Api, BenchArgs, Operation};
 
@@ -70,6 +70,10 @@ pub(super) struct BenchReport {
     concurrency: u32,
     seconds: f64,
     measured: Vec<OperationStats>,
+    /// The latency over all types of operations.
+    latency_ms: Latencies,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    timeline: Vec<Interval>,
     errors: BTreeMap<String, u64>,
     damage: Vec<String>,
     client: ResourceStats,
@@ -89,6 +93,8 @@ impl BenchReport {
     ) -> Self {
         let (operations, bytes) = (results.operations(), results.bytes());
         let seconds = results.elapsed.as_secs_f64().max(0.001);
+        let mut all = Histogram::new();
+        results.by_operation.values().for_each(|(histogram, _)| all.merge(histogram));
         let measured = results
             .by_operation
             .into_iter()
@@ -108,6 +114,8 @@ impl BenchReport {
             concurrency: args.concurrency,
             seconds: rounded(seconds),
             measured,
+            latency_ms: all.latencies(),
+            timeline: results.timeline,
             errors: results.errors,
             damage: results.corruptions,
             client: ResourceStats::new(client, operations, bytes),
@@ -176,5 +184,7 @@ fn name(operation: Operation) -> &'static str {
         Operation::Mixed => "mixed",
         Operation::List => "list",
         Operation::Delete => "delete",
+        Operation::Sustained => "sustained",
+        Operation::Verify => "verify",
     }
 }

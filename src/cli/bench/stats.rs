@@ -1,4 +1,4 @@
-//! Latency histogram with buckets that are 1.6% wide.
+//! Latency histogram with buckets that are 1.6% wide, and a series of such histograms over time.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use serde::Serialize;
 /// Base-2 logarithm of the number of buckets per doubling of the latency.
 const PRECISION_BITS: u32 = 6;
 const BUCKETS: usize = 64 * 60;
+const INTERVALS_MAX: u64 = 60;
 
 /// Histogram of latencies in microseconds. It uses 30 KiB regardless of the number of samples.
 #[derive(Clone)]
@@ -100,13 +101,71 @@ impl Histogram {
     }
 }
 
+/// The requests of a run, by the time of their completion.
+pub(super) struct Timeline {
+    width: Duration,
+    histograms: Vec<Histogram>,
+}
+
+/// Throughput and latency in one interval of a run.
+#[derive(Debug, PartialEq, Serialize)]
+pub(super) struct Interval {
+    /// The end of the interval, measured from the start of the run.
+    seconds: f64,
+    operations_per_second: f64,
+    /// The p99 latency, or `None` if no request completed.
+    p99_ms: Option<f64>,
+}
+
+impl Timeline {
+    /// Divides `duration` into equal intervals.
+    pub(super) fn new(duration: Duration) -> Self {
+        let count = duration.as_secs().clamp(1, INTERVALS_MAX) as u32;
+        let width = (duration / count).max(Duration::from_millis(1));
+        Self { width, histograms: vec![Histogram::new(); count as usize] }
+    }
+
+    /// Records a request, unless it completed after the last interval.
+    pub(super) fn record(&mut self, completed: Duration, latency: Duration) {
+        let index = completed.div_duration_f64(self.width) as usize;
+        if let Some(histogram) = self.histograms.get_mut(index) {
+            histogram.record(latency);
+        }
+    }
+
+    pub(super) fn intervals(&self) -> Vec<Interval> {
+        let width = self.width.as_secs_f64();
+        let summarize = |(histogram, number): (&Histogram, u32)| Interval {
+            seconds: width * f64::from(number),
+            operations_per_second: histogram.count as f64 / width,
+            p99_ms: (histogram.count > 0).then(|| histogram.latencies().p99),
+        };
+        self.histograms.iter().zip(1..).map(summarize).collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
     use proptest::prelude::*;
 
-    use super::{Histogram, bucket_of, bucket_upper_bound};
+    use super::{Histogram, Interval, Timeline, bucket_of, bucket_upper_bound};
+
+    #[test]
+    fn timeline_shows_a_stall_and_omits_late_requests() {
+        let mut timeline = Timeline::new(Duration::from_secs(120));
+        for completed in [2, 3, 3, 120] {
+            timeline.record(Duration::from_secs(completed), Duration::from_millis(completed));
+        }
+
+        let found = timeline.intervals();
+
+        let stall = |seconds| Interval { seconds, operations_per_second: 0.0, p99_ms: None };
+        let busy = Interval { seconds: 4.0, operations_per_second: 1.5, p99_ms: Some(3.0) };
+        assert_eq!(found[..2], [stall(2.0), busy]);
+        assert_eq!(found.last(), Some(&stall(120.0)));
+    }
 
     #[test]
     fn quantiles_of_uniform_latencies() {

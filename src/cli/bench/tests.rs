@@ -12,6 +12,7 @@ use http_body_util::BodyExt;
 use md5::{Digest as _, Md5};
 use parking_lot::Mutex;
 use serde_json::Value;
+use tempfile::NamedTempFile;
 use tokio::sync::Semaphore;
 
 use super::{BenchArgs, run};
@@ -26,6 +27,9 @@ enum MockBehavior {
     Correct,
     FlipBit,
     Overloaded,
+    IgnoreOverwrites,
+    IgnoreDeletes,
+    ListNothing,
 }
 
 type Objects = Arc<Mutex<BTreeMap<String, Bytes>>>;
@@ -56,8 +60,18 @@ async fn respond(
     let (status, body) = match (parts.method, path.matches('/').count()) {
         _ if !signed => (StatusCode::FORBIDDEN, Bytes::new()),
         (Method::HEAD, _) => (StatusCode::NOT_FOUND, Bytes::new()),
+        (Method::GET, 1) if behavior == MockBehavior::ListNothing => (StatusCode::OK, Bytes::new()),
+        (Method::PUT, _) if behavior == MockBehavior::IgnoreOverwrites && found.is_some() => {
+            (StatusCode::OK, Bytes::new())
+        }
+        (Method::DELETE, _) if behavior == MockBehavior::IgnoreDeletes => {
+            (StatusCode::NO_CONTENT, Bytes::new())
+        }
         (Method::GET, 1) => {
-            let keys = "<Key>k</Key>".repeat(objects.len() - 1);
+            let query = parts.uri.query().unwrap().replace("%2F", "/");
+            let prefix = format!("/b/{}", query.split_once("prefix=").unwrap().1);
+            let listed = objects.keys().filter(|it| it.starts_with(&prefix));
+            let keys: String = listed.flat_map(|it| ["<Key>", &it[3..], "</Key>"]).collect();
             (StatusCode::OK, Bytes::from(keys))
         }
         (Method::PUT, _) if !preconditions_hold(&parts.headers, found.as_ref()) => {
@@ -101,6 +115,7 @@ async fn start_mock_bucket(behavior: MockBehavior) -> (Server, Objects) {
 }
 
 #[derive(Parser)]
+#[command(args_override_self = true)]
 struct TestCli {
     #[command(flatten)]
     bench: BenchArgs,
@@ -114,8 +129,8 @@ async fn bench(server: &Server, operation: &str) -> (Value, Exit) {
 async fn bench_with(server: &Server, arguments: &str) -> (Value, Exit) {
     let url = format!("http://{}", server.address());
     let line = format!(
-        "bench {arguments} --endpoint {url} --bucket b --size 5000B --keys 20 --concurrency 4 \
-         --access-key-id id --secret-access-key s"
+        "bench --endpoint {url} --bucket b --size 5000B --keys 20 --concurrency 4 \
+         --access-key-id id --secret-access-key s {arguments}"
     );
     let args = TestCli::parse_from(line.split_whitespace()).bench;
     let report = run(args, OutputFormat::Json).await.unwrap();
@@ -208,4 +223,60 @@ async fn errors_are_counted_by_code() {
 
     assert_eq!(exit, Exit::Failed);
     assert!(report["errors"]["503 SlowDown"].as_u64().unwrap() > 0, "{report}");
+}
+
+/// Runs the sustained or verify workload once for each of 200 objects.
+async fn bench_sustained(server: &Server, operation: &str, state: &NamedTempFile) -> (Value, Exit) {
+    let state = state.path().display();
+    bench(server, &format!("{operation} --keys 200 --size 128B --state {state}")).await
+}
+
+#[tokio::test]
+async fn sustained_workload_replaces_keys_and_keeps_the_live_data_constant() {
+    let (server, objects) = start_mock_bucket(MockBehavior::Correct).await;
+    let state = NamedTempFile::new().unwrap();
+
+    bench_sustained(&server, "sustained", &state).await;
+    let earlier = objects.lock().clone();
+    let (report, exit) = bench_sustained(&server, "sustained --skip-fill", &state).await;
+    let (verified, verdict) = bench_sustained(&server, "verify", &state).await;
+
+    assert_eq!((exit, verdict), (Exit::Ok, Exit::Ok), "{report} {verified}");
+    let names: Vec<&Value> =
+        report["measured"].as_array().unwrap().iter().map(|line| &line["operation"]).collect();
+    assert_eq!(names, ["put", "get", "list", "delete"]);
+    let objects = objects.lock();
+    assert!(objects.keys().ne(earlier.keys()));
+    assert_eq!(objects.values().map(Bytes::len).sum::<usize>(), 128 * (140 + 56 * 16 + 4 * 256));
+}
+
+#[tokio::test]
+async fn verification_finds_stale_and_undeleted_objects() {
+    for (behavior, problem) in [
+        (MockBehavior::IgnoreOverwrites, "is wrong"),
+        (MockBehavior::IgnoreDeletes, "still exists"),
+    ] {
+        let (server, _) = start_mock_bucket(behavior).await;
+        let state = NamedTempFile::new().unwrap();
+        bench_sustained(&server, "sustained", &state).await;
+
+        let (report, exit) = bench_sustained(&server, "verify", &state).await;
+
+        assert_eq!(exit, Exit::Failed);
+        assert!(report["damage"][0].as_str().unwrap().ends_with(problem), "{report}");
+    }
+}
+
+#[tokio::test]
+async fn unlisted_and_lost_objects_fail_the_run() {
+    let (server, objects) = start_mock_bucket(MockBehavior::ListNothing).await;
+    let state = NamedTempFile::new().unwrap();
+
+    let (unlisted, _) = bench_sustained(&server, "sustained", &state).await;
+    objects.lock().pop_last();
+    let (lost, exit) = bench_sustained(&server, "verify", &state).await;
+
+    assert!(unlisted["damage"][0].as_str().unwrap().contains("listing omits"), "{unlisted}");
+    assert_eq!(exit, Exit::Failed);
+    assert_eq!(lost["errors"], serde_json::json!({"damaged": 1}));
 }
