@@ -67,6 +67,11 @@ fn replica_requests() {
     let mut requests = vec![
         ReplicaRequest::Take { layout: 1, rows: vec![handoff_row(), handoff_row()] },
         ReplicaRequest::Read { layout: 1, row: row(), want: ReadDetail::RecordAndBytes },
+        ReplicaRequest::Batch {
+            layout: 1,
+            rows: vec![row(), row()],
+            action: super::replica::message::BatchAction::Read,
+        },
         ReplicaRequest::HintStats,
         ReplicaRequest::Rescue { layout: 1, row: row() },
         ReplicaRequest::Scan { layout: 1, scan },

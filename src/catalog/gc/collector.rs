@@ -20,56 +20,37 @@
 //! - *A manifest cannot be read.* Its references are unknown, so nothing is freed.
 //! - *This node crashes during a pass.* Unprocessed entries remain in the queue, and freeing an
 //!   extent is idempotent.
-//! - *All replicas have queued the same work.* Each replica waits longer than the previous one in
-//!   the preference list. It then removes the entries of extents that another replica has already
-//!   freed.
+//! - *All replicas have queued the same work.* The first live replica decides, and the others take
+//!   over only if an entry remains for much longer.
 //! - *The object became a noncurrent version.* The version's row is read after the object record.
 //! - *The bucket was deleted.* Its rows do not count as references.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::error::CatalogError;
-use crate::objects::load_manifest;
-use crate::rows::VersionName;
-use crate::service::ReplicationParams;
-use quorate_base::causality::HybridTime;
-use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, metrics, probe};
+use quorate_base::codec::decode_format;
+use quorate_base::env::{Backlog, BacklogReport, Monotonic, NextStep, Step, Worker, log, metrics};
 use quorate_base::ring::{Partition, Reassignment};
 use quorate_base::types::ExtentId;
-use quorate_blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_row};
+use quorate_blob::{ExtentRef, ObjectName};
 use quorate_cluster::membership::Liveness;
-use quorate_cluster::tables::{Level, ReadDetail, ReplicaPlan, ReplicationError, RowKey};
+use quorate_cluster::tables::{Level, ReplicaPlan, ReplicationError};
 use quorate_registry::settings::lifecycle::DAY;
-use quorate_store::{Batch, Family, KeyRange, RowUpdate, Visit};
+use quorate_store::{Family, KeyRange, Visit};
 
 use super::delays::GcDelays;
 use super::handle::GarbageCollector;
-use super::queue::{ExtentRole, GcEntry, GcEntryKey, GcEntryKind, Referrers, upload_id};
+use super::queue::{ExtentRole, GcEntry, GcEntryKey, GcEntryKind};
 use super::queued_manifests::{QueuedManifest, QueuedManifests};
+use super::sweep::FREED;
 
 static PENDING: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
     metrics::gauge(
         "quorate_unrefs",
         "Entries in this node's garbage collection queue (extents, uploads and versions).",
-    )
-});
-
-static FREED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
-    metrics::counter("quorate_extents_freed_total", "Unreferenced extents that this node freed.")
-});
-
-static FREED_BYTES: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
-    metrics::counter(
-        "quorate_freed_bytes_total",
-        "Bytes of the extents that this node freed, counting each extent once regardless of its \
-         replicas.",
     )
 });
 
@@ -85,16 +66,11 @@ const LOW_SPACE_HOLD: Duration = Duration::from_secs(600);
 /// without it.
 const REPLICA_DOWN_GRACE_PERIODS: u32 = 24;
 
-/// The stagger between replicas. Each replica waits `grace / STEPS_PER_GRACE` longer than the
-/// previous one in the preference list.
-const STEPS_PER_GRACE: u32 = 60;
+/// The number of due entries that are processed together.
+pub(super) const BATCH_ENTRIES: usize = 512;
 
-/// The number of keys processed concurrently.
-const CONCURRENT_KEYS: usize = 16;
-
-/// The longest pause after each key, per concurrent task. With a longer pause, busy clients could
-/// overwrite data faster than the collector frees it.
-const PAUSE_MAX: Duration = Duration::from_millis(50);
+/// The delay beyond two intervals at which due entries are late.
+const LATENESS_MARGIN: Duration = Duration::from_secs(3);
 
 /// The limit on scanning: the search for due entries takes at most `1 / SCAN_TIME_DIVISOR` of the
 /// time.
@@ -133,10 +109,44 @@ struct CollectorState {
     settings: GcSettings,
     /// The delays for the next pass, or `None` before the first pause.
     delays: Option<GcDelays>,
-    /// The time that the last pass spent finding due entries.
-    scan_time: Duration,
+    /// The planned time from the start of one pass to the start of the next.
+    interval: Duration,
+    /// The state of the backlog at the end of the last pass.
+    report: BacklogReport,
     /// The last time at which free space was low.
     low_space_at: Option<Monotonic>,
+}
+
+/// The progress of one pass over the queue.
+struct Pass {
+    delays: GcDelays,
+    started: Monotonic,
+    /// The time spent finding due entries.
+    scan_time: Duration,
+    /// The longest time for which an entry that this pass leaves in the queue has been due.
+    oldest_left: Duration,
+    report: BacklogReport,
+}
+
+/// A due queue entry.
+pub(super) struct DueEntry {
+    pub(super) key: Bytes,
+    pub(super) row: GcEntry,
+    /// The ID of the extent, upload or version.
+    pub(super) id: [u8; 16],
+    /// The time for which the entry has been due on this node.
+    overdue: Duration,
+}
+
+impl DueEntry {
+    /// Returns the extent that the entry names, if it names one.
+    pub(super) fn extent(&self) -> Option<Candidate> {
+        let GcEntryKind::Extent { length, role, code } = self.row.kind else { return None };
+        Some(Candidate {
+            extent: ExtentRef { id: ExtentId::from_bytes(self.id), length, code },
+            role,
+        })
+    }
 }
 
 /// The due queue entries of one key.
@@ -145,12 +155,27 @@ pub(super) struct DueEntries {
     pub(super) n: usize,
     /// The consistency level of the reference check, which determines whether all replicas must
     /// respond.
-    level: Level,
+    pub(super) level: Level,
     /// Whether an earlier replica in the preference list has had time to process the entries.
-    is_late: bool,
-    pub(super) rows: Vec<(Bytes, GcEntry, [u8; 16])>,
+    pub(super) is_late: bool,
+    pub(super) rows: Vec<DueEntry>,
     /// The manifests of the key that were queued after all of `rows`, oldest first.
     pub(super) later_manifests: Vec<QueuedManifest>,
+}
+
+impl DueEntries {
+    pub(super) fn extents(&self) -> impl Iterator<Item = Candidate> {
+        self.rows.iter().filter_map(DueEntry::extent)
+    }
+
+    pub(super) fn manifests(&self) -> impl Iterator<Item = ExtentRef> {
+        self.extents().filter(|it| it.role == ExtentRole::Manifest).map(|it| it.extent)
+    }
+}
+
+/// Returns the longest time for which one of the entries has been due.
+fn oldest(due: &[DueEntries]) -> Duration {
+    due.iter().flat_map(|key| &key.rows).map(|it| it.overdue).max().unwrap_or_default()
 }
 
 /// An extent that is freed if it turns out to be unreferenced.
@@ -168,7 +193,8 @@ impl GarbageCollector {
         let state = CollectorState {
             settings,
             delays: None,
-            scan_time: Duration::ZERO,
+            interval: Duration::ZERO,
+            report: BacklogReport::default(),
             low_space_at: None,
         };
         Worker::new("collector", NextStep::now(), (self.clone(), state), step)
@@ -176,12 +202,23 @@ impl GarbageCollector {
     }
 
     async fn collect_next(&self, state: &mut CollectorState) -> NextStep {
-        let mut collected = Ok(());
+        let (mut collected, mut scan_time) = (Ok(()), Duration::ZERO);
+        let started = self.catalog.monotonic();
         if let Some(delays) = state.delays
             && self.catalog.coordinator.layout().is_ok()
         {
-            collected = self.collect_once(delays).await.map(|time| state.scan_time = time);
+            let tolerated_age = state.interval * 2 + LATENESS_MARGIN;
+            let report = BacklogReport { tolerated_age, ..state.report };
+            let mut pass = Pass { delays, started, scan_time, oldest_left: Duration::ZERO, report };
+            collected = self.collect_once(&mut pass).await;
+            // The entries that became due behind a long pass have waited for as long as it took.
+            let overrun =
+                Some(self.catalog.monotonic().since(started)).filter(|it| *it > state.interval);
+            pass.report.age = pass.oldest_left.max(overrun.unwrap_or_default());
+            pass.report.is_saturated &= overrun.is_some_and(|took| took > tolerated_age);
+            (state.report, scan_time) = (pass.report, pass.scan_time);
         }
+        self.report_backlog(state.report);
         if let Err(error) = &collected {
             log::warn!(%error, "garbage collection pass failed");
         }
@@ -196,13 +233,23 @@ impl GarbageCollector {
             full_grace: settings.read_grace,
             completing: settings.read_grace_min.min(grace),
             upload_retention: settings.uploads_kept,
-            pause: if is_low_on_space { Duration::ZERO } else { PAUSE_MAX },
+            is_urgent: is_low_on_space,
         });
         // Run often enough that the pause adds little to the grace period.
         let pause_limit = grace / 10;
         let pause = pause_limit.clamp(Duration::from_millis(500), Duration::from_secs(30));
-        let scan_time = state.scan_time * (SCAN_TIME_DIVISOR - 1);
-        NextStep::after(pause.max(pause_limit.min(scan_time))).with_error_of(&collected)
+        state.interval = pause.max(pause_limit.min(scan_time * SCAN_TIME_DIVISOR));
+        let rest = state.interval.saturating_sub(self.catalog.monotonic().since(started));
+        // A queue that takes long to search or that keeps failing must not keep a core busy.
+        let rest = if state.report.is_saturated { rest } else { rest.max(state.interval / 4) };
+        NextStep::after(rest).with_error_of(&collected)
+    }
+
+    fn report_backlog(&self, report: BacklogReport) {
+        let size = self.catalog.jobs.garbage.gauge();
+        PENDING.set(size);
+        let report = BacklogReport { size: size.unsigned_abs(), ..report };
+        self.catalog.pacer().report(Backlog::Garbage, report);
     }
 
     /// Returns whether free space is low or recently was. `low_space_at` is the last time at which
@@ -225,47 +272,47 @@ impl GarbageCollector {
                 .is_ok_and(|used| used >= LOW_SPACE_USED_PERCENT)
     }
 
-    /// Visits the pages that have changed or are due. Returns the time spent finding due entries.
-    async fn collect_once(&self, delays: GcDelays) -> Result<Duration, CatalogError> {
-        let clock = &self.catalog.coordinator.context().clock;
+    /// Visits the pages that have changed or are due. Only a few entries of a page may be due, so a
+    /// batch spans pages.
+    async fn collect_once(&self, pass: &mut Pass) -> Result<(), CatalogError> {
         let agenda = &self.catalog.jobs.garbage;
         if agenda.collect_changes() {
             self.catalog.await_announced().await;
         }
         let now = || self.catalog.coordinator.context().confirmed_time().get().0;
-        let (mut from, mut scan_time) = (Vec::new(), Duration::ZERO);
+        let (mut from, mut batch) = (Vec::new(), Vec::new());
         while let Some(page) = agenda.next_due(from, now()) {
-            let started_at = clock.monotonic();
+            let started_at = self.catalog.monotonic();
             let (rows, next) = self.read_queue_page(page.clone()).await?;
-            agenda.record_page(&page.start, next.as_deref(), delays.summarize(&rows));
-            let due = self.due(rows, delays)?;
-            scan_time += clock.monotonic().since(started_at);
-            let mut due = due.into_iter();
-            let mut in_flight = FuturesUnordered::new();
-            loop {
-                while in_flight.len() < CONCURRENT_KEYS
-                    && let Some(due) = due.next()
-                {
-                    in_flight.push(Box::pin(self.process_key_throttled(due, delays.pause)));
-                }
-                if in_flight.next().await.is_none() {
-                    break;
+            agenda.record_page(&page.start, next.as_deref(), pass.delays.summarize(&rows));
+            batch.extend(self.due(rows, pass)?);
+            pass.scan_time += self.catalog.monotonic().since(started_at);
+            if batch.iter().map(|it| it.rows.len()).sum::<usize>() >= BATCH_ENTRIES {
+                self.collect_batch(std::mem::take(&mut batch), pass).await;
+                if !pass.delays.is_urgent {
+                    let pause = self.catalog.pacer().pause_for(Backlog::Garbage);
+                    self.catalog.coordinator.context().clock.sleep(pause).await;
                 }
             }
             from = [page.start, vec![0]].concat();
         }
-        PENDING.set(agenda.gauge());
-        Ok(scan_time)
+        if !batch.is_empty() {
+            self.collect_batch(batch, pass).await;
+        }
+        Ok(())
     }
 
-    /// Processes the due entries of one key, then pauses to limit the impact on clients. Entries
-    /// that fail remain in the queue.
-    async fn process_key_throttled(&self, due: DueEntries, pause_max: Duration) {
-        if let Err(error) = Box::pin(self.process_key(&due)).await {
-            log::debug!(%error, "garbage collection of a key failed and will be retried");
-        }
-        let pause = self.catalog.pause_for_clients().min(pause_max);
-        self.catalog.coordinator.context().clock.sleep(pause).await;
+    /// Processes one batch, and reports the backlog.
+    async fn collect_batch(&self, batch: Vec<DueEntries>, pass: &mut Pass) {
+        let (keys, report) = (batch.len(), &mut pass.report);
+        let is_full = batch.iter().map(|it| it.rows.len()).sum::<usize>() >= BATCH_ENTRIES;
+        report.age = report.age.max(oldest(&batch));
+        let swept = Box::pin(self.sweep(batch)).await;
+        pass.oldest_left = pass.oldest_left.max(oldest(&swept.unfinished));
+        let is_long = self.catalog.monotonic().since(pass.started) > report.tolerated_age;
+        let is_progressing = swept.unfinished.len() <= keys / 2 && !swept.is_delayed_by_peer;
+        report.is_saturated = is_progressing && (report.is_saturated || (is_full && is_long));
+        self.report_backlog(*report);
     }
 
     /// Reads one page of the queue. A page ends at a key boundary unless it has reached 64 times
@@ -303,8 +350,9 @@ impl GarbageCollector {
     fn due(
         &self,
         rows: Vec<(GcEntryKey, Bytes)>,
-        delays @ GcDelays { grace, full_grace, .. }: GcDelays,
+        pass: &mut Pass,
     ) -> Result<Vec<DueEntries>, CatalogError> {
+        let delays @ GcDelays { grace, full_grace, .. } = pass.delays;
         let now = self.catalog.coordinator.context().confirmed_time().get().0;
         let layout = self.catalog.coordinator.layout()?;
         let (mut due, mut manifests) = (Vec::<DueEntries>::new(), QueuedManifests::default());
@@ -332,13 +380,16 @@ impl GarbageCollector {
             // for the full grace period.
             let is_replica = plan.is_owner(self.catalog.coordinator.context().node);
             let wait = if is_replica { wait } else { wait.max(full_grace) };
-            let wait = wait + grace / STEPS_PER_GRACE * rank;
+            // An unfinished completion must not wait for a share of the much longer grace period.
+            let stagger = delays.stagger(rank).min(wait * rank);
+            let Some(overdue) = age.checked_sub(wait + stagger) else { continue };
             let needs_all_replicas = age < grace * REPLICA_DOWN_GRACE_PERIODS;
-            if age < wait || (is_replica_down && needs_all_replicas) {
+            if is_replica_down && needs_all_replicas {
+                pass.oldest_left = pass.oldest_left.max(overdue);
                 continue;
             }
             let level = if needs_all_replicas { Level::All } else { Level::Strict };
-            let entry = (name.key(), row, name.id);
+            let entry = DueEntry { key: name.key(), row, id: name.id, overdue };
             match due.last_mut() {
                 Some(last) if last.object == name.object && last.level == level => {
                     last.rows.push(entry);
@@ -368,194 +419,8 @@ impl GarbageCollector {
         (u32::try_from(rank).unwrap_or(u32::MAX), live_replicas.len() < plan.owners.len())
     }
 
-    async fn process_key(&self, due: &DueEntries) -> Result<(), CatalogError> {
-        let mut candidates = Vec::new();
-        for (key, row, id) in &due.rows {
-            match row.kind {
-                GcEntryKind::Extent { length, role, code } => {
-                    let extent = ExtentRef { id: ExtentId::from_bytes(*id), length, code };
-                    let candidate = Candidate { extent, role };
-                    if self.is_freed(due, &candidate).await? {
-                        self.remove_entry(key, row).await?;
-                    } else {
-                        candidates.push((key, row, candidate));
-                    }
-                }
-                GcEntryKind::Completing => {
-                    Box::pin(self.finish_completion(&due.object, due.n, upload_id(*id))).await?;
-                    self.remove_entry(key, row).await?;
-                }
-                GcEntryKind::Parts => {
-                    self.delete_parts(&due.object, due.n, upload_id(*id)).await?;
-                    self.replace_entry(key, row, GcEntryKind::Upload).await?;
-                }
-                GcEntryKind::Upload => {
-                    self.delete_upload(&due.object, due.n, upload_id(*id)).await?;
-                    self.remove_entry(key, row).await?;
-                }
-                GcEntryKind::Version => {
-                    self.delete_null_version(&due.object, VersionName::from_bytes(*id)).await?;
-                    self.remove_entry(key, row).await?;
-                }
-            }
-        }
-        if candidates.is_empty() {
-            return Ok(());
-        }
-        let any_version = Referrers::Since(HybridTime::default());
-        let referrers = candidates.iter().map(|(_, row, _)| row.referrers.unwrap_or(any_version));
-        let params = ReplicationParams { n: due.n, level: due.level };
-        let Some(references) = self.references_of_key(&due.object, params, referrers).await? else {
-            return Ok(());
-        };
-        let mut referenced = references.direct;
-        let needs_manifests = |candidate: &Candidate| {
-            candidate.role == ExtentRole::Manifest || !referenced.contains(&candidate.extent.id)
-        };
-        if candidates.iter().any(|(_, _, candidate)| needs_manifests(candidate))
-            && !is_planted(Mutation::FreeSharedExtents)
-        {
-            for manifest in &references.manifests {
-                let extents = load_manifest(&self.catalog.blobs, manifest, due.n).await?;
-                referenced.extend(extents.iter().map(|extent| extent.id));
-            }
-        }
-        referenced.extend(self.extents_of_later_manifests(due).await?);
-        self.free_manifest_contents(due, &candidates, &referenced).await?;
-        for (key, row, candidate) in candidates {
-            if !referenced.contains(&candidate.extent.id) {
-                self.free(&due.object, due.n, &candidate).await?;
-            }
-            self.remove_entry(key, row).await?;
-        }
-        Ok(())
-    }
-
-    /// Frees the extents listed in unreferenced manifests. This must happen before the manifests
-    /// are freed, or the list would be lost.
-    async fn free_manifest_contents(
-        &self,
-        due: &DueEntries,
-        candidates: &[(&Bytes, &GcEntry, Candidate)],
-        referenced: &BTreeSet<ExtentId>,
-    ) -> Result<(), CatalogError> {
-        // A manifest fits in one extent: even a 5 TB object has only 80,000 entries.
-        let manifests: Vec<ExtentRef> = candidates
-            .iter()
-            .filter(|(_, _, candidate)| candidate.role == ExtentRole::Manifest)
-            .map(|(_, _, candidate)| candidate.extent)
-            .filter(|extent| !referenced.contains(&extent.id))
-            .collect();
-        for manifest in manifests {
-            let extents = load_manifest(&self.catalog.blobs, &[manifest], due.n).await?;
-            for extent in extents.into_iter().filter(|extent| !referenced.contains(&extent.id)) {
-                let candidate = Candidate { extent, role: ExtentRole::Standalone };
-                if !self.is_freed(due, &candidate).await? {
-                    self.free(&due.object, due.n, &candidate).await?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns whether an extent is already freed. Checks the local row, or queries the extent's
-    /// replicas if there is no local row and another node may have freed the extent.
-    pub(super) async fn is_freed(
-        &self,
-        due: &DueEntries,
-        candidate: &Candidate,
-    ) -> Result<bool, CatalogError> {
-        let row = row_of(&due.object, candidate);
-        let partition = row.partition(&*self.catalog.coordinator.layout()?);
-        let local_record = self
-            .catalog
-            .coordinator
-            .replica()
-            .fetch(&row, partition, ReadDetail::Record)
-            .await?
-            .record;
-        let record = match local_record {
-            Some(record) => Some(record),
-            None if due.is_late => {
-                let n = candidate.extent.owners(due.n);
-                self.catalog
-                    .coordinator
-                    .read(&row, n, Level::Strict, ReadDetail::Record)
-                    .await?
-                    .record
-            }
-            None => None,
-        };
-        let row = record.map(|record| decode_format::<ExtentRow>(&record)).transpose()?;
-        Ok(row.is_some_and(|row| row.state == ExtentState::Gone))
-    }
-
-    /// Frees an extent and updates the metrics.
-    pub(super) async fn free(
-        &self,
-        object: &ObjectName,
-        n: usize,
-        candidate: &Candidate,
-    ) -> Result<(), CatalogError> {
-        self.catalog.blobs.free(&row_of(object, candidate), candidate.extent, (object, n)).await?;
-        FREED.inc();
-        probe::sometimes("an extent is freed");
-        probe::crash_point("extent freed, queue entry not removed");
-        FREED_BYTES.inc_by(candidate.extent.length);
-        log::debug!(extent = %candidate.extent.id, "freed an unreferenced extent");
-        Ok(())
-    }
-
-    async fn remove_entry(&self, key: &Bytes, expected: &GcEntry) -> Result<(), CatalogError> {
-        self.update_entry(key, expected, None).await
-    }
-
-    async fn replace_entry(
-        &self,
-        key: &Bytes,
-        expected: &GcEntry,
-        kind: GcEntryKind,
-    ) -> Result<(), CatalogError> {
-        self.update_entry(key, expected, Some(GcEntry { kind, ..*expected })).await
-    }
-
-    /// Replaces or removes a queue entry, unless the entry has changed since it was read.
-    async fn update_entry(
-        &self,
-        key: &Bytes,
-        expected: &GcEntry,
-        next: Option<GcEntry>,
-    ) -> Result<(), CatalogError> {
-        let next = next.map(|row| encode_format(&row)).transpose()?;
-        let rows = self.catalog.coordinator.replica().rows();
-        let changed = rows.update(Family::Unrefs, key.clone(), |value| {
-            let mut batch = Batch::new();
-            let same = value.is_some_and(|value| {
-                decode_format::<GcEntry>(value).is_ok_and(|row| row == *expected)
-            });
-            match next {
-                Some(next) if same => batch.put(Family::Unrefs, key.clone(), next),
-                None if same => batch.delete(Family::Unrefs, key.clone()),
-                Some(_) | None => {}
-            }
-            Ok::<_, CatalogError>(RowUpdate { batch, outcome: () })
-        });
-        changed.await.map_err(ReplicationError::from)?
-    }
-
     /// Returns the partition that stores an object's rows.
     pub(crate) fn partition_of(&self, object: &ObjectName) -> Result<Partition, CatalogError> {
         Ok(self.catalog.coordinator.layout()?.partition_of_key(&object.routing, &object.sort))
-    }
-}
-
-/// Returns the row key of an extent that `object` referenced.
-fn row_of(object: &ObjectName, candidate: &Candidate) -> RowKey {
-    let id = candidate.extent.id;
-    match candidate.role {
-        ExtentRole::Attached => extent_row(object.routing.clone(), id),
-        ExtentRole::Standalone | ExtentRole::Manifest | ExtentRole::Pack(_) => {
-            extent_row(Bytes::copy_from_slice(id.as_bytes()), id)
-        }
     }
 }

@@ -21,8 +21,8 @@ pub(super) struct GcDelays {
     pub(super) completing: Duration,
     /// The delay for the records of closed uploads.
     pub(super) upload_retention: Duration,
-    /// The longest pause after a key. It is zero when free space is low.
-    pub(super) pause: Duration,
+    /// Whether free space is low, so that the collector does not pause for clients.
+    pub(super) is_urgent: bool,
 }
 
 impl GcDelays {
@@ -33,6 +33,12 @@ impl GcDelays {
             GcEntryKind::Completing => self.completing,
             GcEntryKind::Parts | GcEntryKind::Extent { .. } | GcEntryKind::Version => self.grace,
         }
+    }
+
+    /// Returns the additional delay on a node that `rank` live replicas precede. The first replica
+    /// gets time for several passes, so that the others normally find its work done.
+    pub(super) fn stagger(&self, rank: u32) -> Duration {
+        if rank == 0 { Duration::ZERO } else { self.grace / 4 + self.grace / 60 * rank }
     }
 
     /// Returns the summary of a page of the queue, or `None` if the page is empty.

@@ -22,6 +22,7 @@ use quorate_registry::bucket_of;
 
 use super::handle::GarbageCollector;
 use super::queue::{Referrers, body_of_upload_row, extents_of_body};
+use super::screening::Screening;
 
 /// The number of rows requested per scan.
 const PAGE_ROWS: usize = 1024;
@@ -63,6 +64,7 @@ impl GarbageCollector {
         object: &ObjectName,
         replication: ReplicationParams,
         referrers: impl Iterator<Item = Referrers> + Send,
+        screening: Screening,
     ) -> Result<Option<KeyReferences>, CatalogError> {
         let mut references = KeyReferences::default();
         if self.is_in_deleted_bucket(object) || is_planted(Mutation::FreeUnasked) {
@@ -71,7 +73,11 @@ impl GarbageCollector {
         // Read the object record after the uploads. A multipart completion moves references from
         // the upload to the object record, and never back. If neither read finds an extent, the
         // extent was therefore unreferenced at some instant.
-        for prefix in uploads_of_key(&object.sort) {
+        let prefixes = match screening {
+            Screening::Unknown => uploads_of_key(&object.sort).to_vec(),
+            Screening::NoUploads | Screening::Unreferenced => Vec::new(),
+        };
+        for prefix in prefixes {
             self.scan_uploads(object, replication.n, prefix, &mut |_, row| {
                 references.add_optional(body_of_upload_row(&row));
             })
@@ -97,7 +103,7 @@ impl GarbageCollector {
 
     /// Returns whether a key may have version rows that its object record does not account for. The
     /// row of a replica is stored before the object record is written.
-    fn may_be_unlinked(&self, object: &ObjectName) -> bool {
+    pub(super) fn may_be_unlinked(&self, object: &ObjectName) -> bool {
         let bucket =
             bucket_of(&object.routing).and_then(|id| self.catalog.registry.bucket_by_id(id));
         bucket.is_some_and(|it| it.is_versioned()) && !is_planted(Mutation::UnlinkedReplicaFreed)

@@ -14,14 +14,16 @@ mod orphans;
 mod packs;
 mod queue;
 mod queued_manifests;
+mod screening;
 mod site_consent;
 mod stranded;
+mod sweep;
 mod transitions;
 
 pub use collector::GcSettings;
 pub use handle::GarbageCollector;
 
-pub(super) use queue::{queue_garbage, queue_object_garbage};
+pub(super) use queue::{dequeue_freed, queue_garbage, queue_object_garbage};
 
 #[cfg(test)]
 pub(super) use queue::{

@@ -42,7 +42,7 @@ impl QueuedManifests {
     pub(super) fn assign(&self, due: &mut [DueEntries]) {
         for group in due {
             let Some(manifests) = self.0.get(&group.object) else { continue };
-            let newest = group.rows.iter().map(|(_, entry, _)| entry.since).max();
+            let newest = group.rows.iter().map(|it| it.row.since).max();
             let later = manifests.iter().filter(|(since, _)| Some(*since) > newest);
             group.later_manifests = later.copied().collect();
             group.later_manifests.sort_by_key(|(since, _)| *since);

@@ -52,12 +52,19 @@ impl Agenda {
 
     /// Records a change of `key`, unless the key belongs to another queue.
     pub(super) fn record_change(&self, key: &[u8]) {
+        self.count_change(key, 0);
+    }
+
+    /// Works like [`Agenda::record_change`], and also adds `amount` to the gauge. The next read of the
+    /// page replaces this estimate.
+    pub(crate) fn count_change(&self, key: &[u8], amount: i64) {
         if key < &self.range.start[..] || self.range.end.as_deref().is_some_and(|end| key >= end) {
             return;
         }
         let (mut pages, up_to) = (self.pages.lock(), (Bound::Unbounded, Bound::Included(key)));
         if let Some((_, page)) = pages.range_mut::<[u8], _>(up_to).next_back() {
             page.is_changed = true;
+            page.summary.amount = page.summary.amount.saturating_add_signed(amount);
         }
     }
 
@@ -93,9 +100,13 @@ impl Agenda {
         summary: Option<PageSummary>,
     ) {
         let mut pages = self.pages.lock();
-        let is_changed = pages.remove(start).is_some_and(|page| page.is_changed);
+        let Page { summary: before, is_changed } = pages.remove(start).unwrap_or_default();
         if let Some(unread) = unread {
-            pages.insert(unread.to_vec(), Page { is_changed, ..Page::default() });
+            let amount = before.amount.saturating_sub(summary.map_or(0, |it| it.amount));
+            pages.insert(
+                unread.to_vec(),
+                Page { summary: PageSummary { due: 0, amount }, is_changed },
+            );
         }
         if summary.is_none()
             && let Some((_, previous)) = pages.range_mut(..start.to_vec()).next_back()
@@ -145,6 +156,17 @@ mod tests {
         agenda.record_page(b"m", None, None);
         assert!(agenda.collect_changes());
         assert_eq!(agenda.next_due(Vec::new(), 0), Some(KeyRange { start: Vec::new(), end: None }));
+    }
+
+    #[test]
+    fn the_gauge_follows_changes_before_and_during_a_pass() {
+        let agenda = two_pages();
+        agenda.count_change(b"x", 5);
+        assert_eq!(agenda.gauge(), 7);
+        agenda.record_page(b"m", Some(b"p"), WAITING);
+        assert_eq!(agenda.gauge(), 7);
+        agenda.count_change(b"x", -2);
+        assert_eq!(agenda.gauge(), 5);
     }
 
     #[test]

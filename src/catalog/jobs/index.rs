@@ -182,7 +182,8 @@ impl JobIndex {
             };
             match family {
                 Family::Unrefs => {
-                    self.garbage.record_change(key);
+                    let is_put = matches!(operation, Operation::Put { .. });
+                    self.garbage.count_change(key, if is_put { 1 } else { -1 });
                     self.pack_notes.record_change(key);
                 }
                 Family::Local if key.starts_with(UNCHECKED_MANIFESTS) => {

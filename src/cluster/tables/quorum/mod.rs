@@ -24,6 +24,7 @@ mod replicate;
 pub(super) mod response_times;
 mod retry;
 mod revise;
+pub(super) mod row_batch;
 pub(super) mod row_locks;
 mod scan;
 mod scan_conflicts;

@@ -79,6 +79,10 @@ impl QuorumCoordinator {
             ReplicaRequest::Take { layout, rows } => {
                 (Box::pin(self.handle_handoff(layout, rows, attachment)).await, Bytes::new())
             }
+            ReplicaRequest::Batch { layout, rows, action } => {
+                let served = Box::pin(self.serve_batch(layout, rows, action)).await;
+                (served.unwrap_or_else(|rejection| rejection), Bytes::new())
+            }
             ReplicaRequest::Read { layout, row, want } => {
                 let row = row.key();
                 match self.locate(layout, &row) {
@@ -250,7 +254,7 @@ impl QuorumCoordinator {
     ///
     /// # Errors
     /// Returns [`ReplicationError::Busy`] if the confirmation does not arrive in time.
-    async fn wait_until_trusted(
+    pub(super) async fn wait_until_trusted(
         &self,
         table: TableId,
         routing: &[u8],

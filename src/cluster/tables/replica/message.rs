@@ -105,6 +105,19 @@ pub(crate) enum ReplicaRequest {
     /// Reads a row and its inline bytes, even from a replica that does not count toward quorums.
     /// The sender uses the result to repair its own corrupt copy.
     Rescue { layout: u64, row: WireRowKey },
+    /// Applies one action to rows of one table and partition.
+    Batch { layout: u64, rows: Vec<WireRowKey>, action: BatchAction },
+}
+
+/// The action of a [`ReplicaRequest::Batch`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum BatchAction {
+    /// Reads the records.
+    Read,
+    /// Treats the sort keys as prefixes, and looks for rows that are not tombstones.
+    ProbePrefixes,
+    /// Merges one record into each row.
+    Write { n: u8, begun: HybridTime, records: Vec<Bytes> },
 }
 
 /// A replica's response.
@@ -121,6 +134,10 @@ pub(crate) enum ReplicaReply {
     Taken { durable: Vec<bool>, pause_millis: u32 },
     /// The record, if it exists. The attachment holds the inline bytes.
     Row { record: Option<Bytes> },
+    /// The record of each row of a batch, if it exists.
+    Records { records: Vec<Option<Bytes>> },
+    /// Whether each prefix of a batch has a row that is not a tombstone.
+    Probed { found: Vec<bool> },
     /// The digest of the record, if it exists.
     Digest { digest: Option<serde_bytes::ByteArray<16>> },
     /// Scan results, which are encoded in the attachment.
