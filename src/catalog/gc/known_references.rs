@@ -6,7 +6,8 @@
 //!
 //! One replica is enough, even if its record is stale: the write that later removes the reference
 //! from that replica queues the extent for collection in the same batch. A missing response
-//! confirms nothing, so this check can never cause a deletion.
+//! confirms nothing, so this check can never cause a deletion. An extent that the replica has already
+//! queued is confirmed too, because the collector will check it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,11 +18,13 @@ use crate::row_keys::object_row_of;
 use crate::rows::ObjectRow;
 use quorate_base::codec::decode_format;
 use quorate_base::types::{ExtentId, NodeId};
+use quorate_blob::ObjectName;
 use quorate_cluster::tables::{Level, ReplicaPlan};
 use quorate_registry::call_peer;
+use quorate_store::Family;
 
 use super::handle::GarbageCollector;
-use super::queue::extents_of_object;
+use super::queue::{GcEntryKey, extents_of_object};
 
 /// The maximum number of objects that a node examines for one request. It ignores the rest.
 pub(super) const QUERIES_MAX: usize = 256;
@@ -62,15 +65,27 @@ impl GarbageCollector {
         }
     }
 
-    /// Returns the queried extents that this node's replicas of the object records reference.
+    /// Returns the queried extents that this node's replicas of the object records reference
+    /// or have queued.
     pub(crate) async fn local_references(&self, queries: Vec<ReferenceQuery>) -> Vec<ExtentId> {
         let mut confirmed = Vec::new();
         for ReferenceQuery { object, n, extents } in queries.into_iter().take(QUERIES_MAX) {
             let stored = self.catalog.coordinator.own_copy(&object_row_of(&object), n).await;
             let row = stored.and_then(|stored| decode_format::<ObjectRow>(&stored.record?).ok());
             let referenced = row.as_ref().map(extents_of_object).unwrap_or_default();
-            confirmed.extend(extents.into_iter().filter(|extent| referenced.contains_key(extent)));
+            for extent in extents {
+                if referenced.contains_key(&extent) || self.is_queued(&object, extent).await {
+                    confirmed.push(extent);
+                }
+            }
         }
         confirmed
+    }
+
+    async fn is_queued(&self, object: &ObjectName, extent: ExtentId) -> bool {
+        let Ok(partition) = self.partition_of(object) else { return false };
+        let key = GcEntryKey { partition, object: object.clone(), id: *extent.as_bytes() }.key();
+        let rows = self.catalog.coordinator.replica().rows();
+        matches!(rows.fetch(Family::Unrefs, &key).await, Ok(Some(_)))
     }
 }

@@ -54,6 +54,8 @@ use quorate_store::{Batch, Family, KeyRange};
 use super::collector::Candidate;
 use super::handle::GarbageCollector;
 use super::queue::{ExtentRole, GcEntry, GcEntryKey, GcEntryKind, Referrers};
+use super::screening::Screening;
+use super::sweep::{CONCURRENT_REQUESTS, run_limited};
 
 static ORPHANS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
     metrics::counter(
@@ -66,9 +68,6 @@ static ORPHANS: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLoc
 /// The bounds of the base interval between passes.
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
-
-/// The pause after each key that required remote reads.
-const KEY_PAUSE: Duration = Duration::from_millis(5);
 
 /// The purge watermarks that one pass has fetched.
 type Watermarks = BTreeMap<Partition, HybridTime>;
@@ -95,7 +94,9 @@ impl GarbageCollector {
         let interval = grace.clamp(INTERVAL_MIN, INTERVAL_MAX);
         let step: Step<OrphanScanner> = |scanner| {
             async move {
-                let result = scanner.gc.scan_for_orphans(&mut scanner.buckets).await;
+                // Every PUT adds a check, so a pass that overruns its interval stops pausing.
+                let pace = Pace::HALF.until(scanner.gc.catalog.monotonic() + scanner.interval);
+                let result = scanner.gc.scan_for_orphans(&mut scanner.buckets, pace).await;
                 if let Err(error) = &result {
                     log::debug!(%error, "orphan scan failed");
                 }
@@ -112,6 +113,7 @@ impl GarbageCollector {
     async fn scan_for_orphans(
         &self,
         buckets: &mut Option<BTreeSet<BucketId>>,
+        pace: Pace,
     ) -> Result<(), CatalogError> {
         let (catalog, mut watermarks) = (&self.catalog, Watermarks::new());
         // The indexer adds checked extents until the index is complete.
@@ -126,7 +128,7 @@ impl GarbageCollector {
             buckets.iter().copied().filter(|it| catalog.registry.is_deleted(*it)).collect();
         for bucket in deleted {
             let range = KeyRange::prefix([CHECKED_EXTENTS, bucket.as_bytes()].concat());
-            if self.check_extents(range.start.len(), range, &mut watermarks).await? == 0 {
+            if self.check_extents(range.start.len(), range, pace, &mut watermarks).await? == 0 {
                 buckets.remove(&bucket);
             }
         }
@@ -137,8 +139,13 @@ impl GarbageCollector {
                 self.highest_watermark(routing, usize::from(*n).max(1), &mut watermarks).await?;
             let start = [UNCHECKED_EXTENTS, &shard].concat();
             let end = [&start[..], &passed.0.saturating_add(1).to_be_bytes()].concat();
-            self.check_extents(end.len(), KeyRange { start, end: Some(end) }, &mut watermarks)
-                .await?;
+            self.check_extents(
+                end.len(),
+                KeyRange { start, end: Some(end) },
+                pace,
+                &mut watermarks,
+            )
+            .await?;
         }
         self.delete_purged_orphans(&mut watermarks).await
     }
@@ -168,9 +175,10 @@ impl GarbageCollector {
         &self,
         row_offset: usize,
         range: KeyRange,
+        pace: Pace,
         watermarks: &mut Watermarks,
     ) -> Result<usize, CatalogError> {
-        let (mut cursor, mut count) = (IndexCursor::new(range, Pace::HALF), 0);
+        let (mut cursor, mut count) = (IndexCursor::new(range, pace), 0);
         while let Some(page) = cursor.next_page(&self.catalog).await? {
             count += page.len();
             let (mut suspects, mut unchecked) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
@@ -200,16 +208,17 @@ impl GarbageCollector {
         mut suspects: BTreeMap<ObjectName, Vec<OrphanCandidate>>,
     ) -> BTreeSet<ObjectName> {
         self.remove_referenced(&mut suspects).await;
-        let (clock, mut failed) = (&self.catalog.coordinator.context().clock, BTreeSet::new());
+        let mut checks = Vec::new();
         for (object, suspects) in suspects {
             probe::sometimes("a possible orphan is checked against a quorum");
-            if let Err(error) = self.queue_orphans(&object, suspects).await {
+            checks.push(async move {
+                let error = Box::pin(self.queue_orphans(&object, suspects)).await.err()?;
                 log::debug!(%error, "reference check of a possible orphan failed and will be retried");
-                failed.insert(object);
-            }
-            clock.sleep(KEY_PAUSE + self.catalog.pause_for_clients()).await;
+                Some(object)
+            });
         }
-        failed
+        // A check may load a manifest or the index of a pack.
+        run_limited(checks, CONCURRENT_REQUESTS / 2).await.into_iter().flatten().collect()
     }
 
     async fn mark_checked(&self, row: &RowKey) -> Result<(), CatalogError> {
@@ -434,7 +443,7 @@ impl GarbageCollector {
             CatalogError::Internal { reason }
         };
         let references = self
-            .references_of_key(object, replication, referrers.into_iter())
+            .references_of_key(object, replication, referrers.into_iter(), Screening::Unknown)
             .await?
             .ok_or_else(no_quorum)?;
         let mut referenced_extents = references.direct;

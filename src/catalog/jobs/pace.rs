@@ -14,19 +14,25 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 pub struct Pace {
     pause_factor: u32,
     backlog: Option<Backlog>,
+    deadline: Option<Monotonic>,
 }
 
 impl Pace {
     /// The pace of a job that pauses only for clients.
-    pub const FULL: Self = Self { pause_factor: 0, backlog: None };
+    pub const FULL: Self = Self { pause_factor: 0, backlog: None, deadline: None };
     /// The pace of a job that works for half of the time.
-    pub const HALF: Self = Self { pause_factor: 1, backlog: None };
+    pub const HALF: Self = Self { pause_factor: 1, ..Self::FULL };
     /// The pace of a job that can wait.
-    pub const TENTH: Self = Self { pause_factor: 9, backlog: None };
+    pub const TENTH: Self = Self { pause_factor: 9, ..Self::FULL };
 
     /// Returns the pace of a job that pauses for clients only while its backlog is not late.
     pub(crate) const fn of(backlog: Backlog) -> Self {
-        Self { pause_factor: 0, backlog: Some(backlog) }
+        Self { backlog: Some(backlog), ..Self::FULL }
+    }
+
+    /// Returns this pace without any pause after `deadline`.
+    pub(crate) const fn until(self, deadline: Monotonic) -> Self {
+        Self { deadline: Some(deadline), ..self }
     }
 }
 
@@ -57,6 +63,9 @@ impl Catalog {
     #[doc(hidden)]
     #[must_use]
     pub fn pause_after(&self, pace: Pace, started: Monotonic) -> Duration {
+        if pace.deadline.is_some_and(|deadline| self.monotonic() >= deadline) {
+            return Duration::ZERO;
+        }
         let took = self.monotonic().since(started);
         let pacer = self.pacer();
         let for_clients = pace.backlog.map_or_else(|| pacer.pause(), |it| pacer.pause_for(it));
