@@ -225,6 +225,11 @@ groups:
         for: 1h
         annotations:
           summary: "The cluster has {{ $value }} of at most 32,768 ranges. Delete unused buckets, or raise index.split_size."
+      - alert: QuorateBacklogGrowing
+        expr: quorate_backlog_growing > 0
+        for: 15m
+        annotations:
+          summary: "The backlog {{ $labels.backlog }} of this node keeps growing. Run 'quorate status' and 'quorate workers'."
       - alert: QuoratePackingFails
         expr: increase(quorate_packing_failures_total[30m]) > 0 and increase(quorate_packed_bytes_total[30m]) == 0
         for: 1h

@@ -1,6 +1,8 @@
 //! The `quorate workers` command, which lists a node's background workers.
 
-use quorate_admin::admin_api::{WorkerActivity, WorkerInfo, WorkersReport, endpoints};
+use serde::Serialize;
+
+use quorate_admin::admin_api::{BacklogInfo, WorkerActivity, WorkerInfo, WorkersReport, endpoints};
 use quorate_base::types::{ByteCount, counted};
 
 use super::OutputFormat;
@@ -8,10 +10,37 @@ use super::client::AdminClient;
 use super::report::Report;
 use super::table::{Table, format_duration, or_dash};
 
+/// The output of the command.
+#[derive(Serialize)]
+struct Overview {
+    #[serde(flatten)]
+    workers: WorkersReport,
+    /// The backlogs, or `None` if the node did not report them, as a node of an earlier release does.
+    backlogs: Option<Vec<BacklogInfo>>,
+}
+
 /// Runs `quorate workers`.
 pub(super) async fn run(admin: &AdminClient, output: OutputFormat) -> anyhow::Result<Report> {
-    let report = admin.get(endpoints::WORKERS).await?;
-    Report::formatted(output, &report, render)
+    let workers = admin.get(endpoints::WORKERS).await?;
+    let backlogs = admin.get(endpoints::BACKLOGS).await.ok().map(|it| it.backlogs);
+    Report::formatted(output, &Overview { workers, backlogs }, |it| {
+        render(&it.workers) + &it.backlogs.as_deref().map(render_backlogs).unwrap_or_default()
+    })
+}
+
+fn render_backlogs(backlogs: &[BacklogInfo]) -> String {
+    let mut table = Table::new(&["Backlog", ">Size", ">Due for", ">Write delay", "Growing"]);
+    let span = |millis: u64| or_dash((millis > 0).then(|| format_millis(millis)));
+    for backlog in backlogs {
+        let size = match (backlog.unit.as_str(), backlog.size) {
+            ("bytes", size) => ByteCount(size).to_string(),
+            (_, size) => size.to_string(),
+        };
+        let growing = if backlog.is_growing { "yes" } else { "no" }.to_owned();
+        let (age, delay) = (span(backlog.age_ms), span(backlog.write_delay_ms));
+        table.row([backlog.name.clone(), size, age, delay, growing]);
+    }
+    format!("\n{}", table.render())
 }
 
 pub(super) fn render(report: &WorkersReport) -> String {

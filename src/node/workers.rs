@@ -86,6 +86,7 @@ impl Node {
     async fn publish_stats(&self) {
         metrics::update_identities(self.registry());
         self.update_rebalance_metrics();
+        self.publish_backlogs();
         let (disks, meta) = (self.blobs.segments().clone(), Arc::clone(&self.environment().meta));
         let measure = move || {
             meta.update_metrics();

@@ -42,6 +42,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
         "Membership and rebalancing",
         &["gossip_", "layout_", "upgrade_", "partitions_", "copies_", "previous_secret_"],
     ),
+    ("Backlogs", &["backlog_"]),
     ("Self-healing", &["healing_"]),
     ("Peer network", &["peer_"]),
     ("Quorum reads and writes", &["quorum_", "hedged_", "writes_", "late_writes_", "scan_"]),

@@ -60,7 +60,7 @@ use super::sites::{PromoteSiteRequest, RemoveSiteQuery, SetSiteRequest, SiteInvi
 use super::targets::{TargetChange, TargetReport, TargetTest};
 use super::time::{ConfirmTimeRequest, TimeReport};
 use super::upgrade::{FinalizeRequest, UpgradeReport};
-use super::workers::WorkersReport;
+use super::workers::{BacklogsReport, WorkersReport};
 
 macro_rules! endpoints {
     ($($tag:literal {$(
@@ -109,6 +109,8 @@ endpoints! {
         TRACE: POST "/v1/trace", Body<TraceQuery> => OK TraceReport;
         /// List the background workers of this node.
         WORKERS: GET "/v1/workers", () => OK WorkersReport;
+        /// Get the size and age of each backlog of background work on this node.
+        BACKLOGS: GET "/v1/backlogs", () => OK BacklogsReport;
         /// Get the release of each member, and whether the cluster can be rolled back.
         UPGRADE_STATUS: GET "/v1/upgrade", () => OK UpgradeReport;
         /// Keep the current formats until the upgrade is finalized. All sites share the hold.

@@ -118,7 +118,9 @@ pub use targets::{
 };
 pub use time::{ConfirmTimeRequest, TimeReport};
 pub use upgrade::{FinalizeRequest, MemberRelease, UpgradeReport, UpgradeStage};
-pub use workers::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
+pub use workers::{
+    BacklogInfo, BacklogsReport, LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport,
+};
 
 #[cfg(test)]
 #[path = "../../../tests/reference/admin_api.rs"]

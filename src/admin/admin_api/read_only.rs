@@ -22,6 +22,7 @@ pub(super) const ALLOWED: &[&Operation] = &[
     endpoints::RING.operation,
     endpoints::TRAFFIC.operation,
     endpoints::WORKERS.operation,
+    endpoints::BACKLOGS.operation,
     endpoints::DISKS.operation,
     endpoints::USAGE.operation,
     endpoints::SETTINGS.operation,

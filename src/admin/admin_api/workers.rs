@@ -60,3 +60,27 @@ pub struct LastStepInfo {
     /// The number of items that the step processed.
     pub count: u64,
 }
+
+/// The response to `GET /v1/backlogs`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BacklogsReport {
+    /// The backlogs of the responding node.
+    pub backlogs: Vec<BacklogInfo>,
+}
+
+/// One kind of queued background work.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BacklogInfo {
+    /// The kind of work, such as `garbage`.
+    pub name: String,
+    /// The amount of queued work. It may include work that is not due yet.
+    pub size: u64,
+    /// The unit of the size, such as `entries` or `bytes`.
+    pub unit: String,
+    /// The time for which the oldest work has been due, in milliseconds; 0 if no work is due.
+    pub age_ms: u64,
+    /// Whether the backlog is late and has grown for five minutes.
+    pub is_growing: bool,
+    /// The delay that the backlog adds to each client write through this node, in milliseconds.
+    pub write_delay_ms: u64,
+}

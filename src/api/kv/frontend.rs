@@ -333,6 +333,7 @@ impl KvFrontend {
         if request.route.operation == Operation::Delete {
             return value::write(call, &key, write).await;
         }
+        call.catalog.pacer().delay_write().await;
         let content_type = headers::request_content_type(&parts.headers);
         let (value, _permit) = self.receive(call, request, body).await?;
         match request.route.operation {
@@ -346,6 +347,7 @@ impl KvFrontend {
     }
 
     async fn batch(&self, call: Call<'_>, request: &AuthorizedRequest, body: Body) -> HttpResult {
+        call.catalog.pacer().delay_write().await;
         let (document, _permit) = self.receive(call, request, body).await?;
         let _permit = call.catalog.kv().reserve_body()?;
         let reply = batch::run(call, &document).await?;

@@ -192,7 +192,15 @@ impl S3Frontend {
                 let name = admitted.operation.name();
                 level = admitted.operation.served_level(&admitted.call);
                 let deferred_charge = admitted.deferred_charge.take();
+                let pacer = self.shared.catalog.pacer();
+                if admitted.operation.adds_data() {
+                    pacer.delay_write().await;
+                }
+                let is_read = matches!(admitted.operation, Operation::GetObject(_));
                 let result = self.run(admitted, body).await;
+                if is_read && result.is_ok() {
+                    pacer.observe_read(self.shared.clock.monotonic().since(started));
+                }
                 if let Some(charge) = deferred_charge {
                     charge.settle(&self.shared.limiter, &result);
                 }

@@ -276,6 +276,12 @@ impl Operation {
         matches!(self, Self::PutObject(_) | Self::CopyObject(_) | Self::CreateMultipartUpload(_))
     }
 
+    /// Returns whether the operation adds data, and is therefore slowed while background work falls
+    /// behind. Deletions are not slowed, because they can only follow such operations.
+    pub(crate) const fn adds_data(&self) -> bool {
+        self.writes_object() || matches!(self, Self::UploadPart(_) | Self::UploadPartCopy(_))
+    }
+
     /// Returns whether the operation acts on an existing multipart upload.
     pub(crate) const fn targets_upload(&self) -> bool {
         matches!(

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::service::Catalog;
-use quorate_base::env::{Backlog, Monotonic, Pacer};
+use quorate_base::env::{Backlog, BacklogStatus, Monotonic, Pacer};
 
 /// The longest proportional pause, so that one stalled read does not suspend a job.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -42,6 +42,18 @@ impl Catalog {
     #[must_use]
     pub fn pacer(&self) -> &Pacer {
         self.coordinator.replica().pacer()
+    }
+
+    /// Returns the status of this node's backlogs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn backlog_statuses(&self) -> Vec<BacklogStatus> {
+        let mut backlogs = self.pacer().backlogs();
+        // Minutes can pass between the collector's reports, but its agenda counts every change.
+        for garbage in backlogs.iter_mut().filter(|it| it.backlog == Backlog::Garbage) {
+            garbage.size = self.jobs.garbage.gauge().unsigned_abs();
+        }
+        backlogs
     }
 
     /// Returns the pause that client requests currently need after one page of work.

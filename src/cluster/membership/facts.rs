@@ -114,3 +114,5 @@ pub const REENCODING_STUCK: &str = "stuck";
 /// The overdue changes that the node must deliver, by target, as JSON. The value is empty if there
 /// are none.
 pub const BACKLOGS: &str = "backlogs";
+/// The names of the node's backlogs of background work that keep growing, or an empty value.
+pub const GROWING_BACKLOGS: &str = "growing";

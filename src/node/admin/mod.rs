@@ -5,6 +5,7 @@
 //! trait does not cover. Most commands have a file of their own. The health checks behind `quorate
 //! status` are in `health`.
 
+mod backlogs;
 pub(super) mod control;
 mod diagnostics;
 mod disks;

@@ -29,6 +29,7 @@ pub(crate) fn handlers() -> Routes<AdminBackend> {
             Ok(report)
         })
         .serve(endpoints::USAGE, async |call| Ok(call.control.node.usage_report().await))
+        .serve(endpoints::BACKLOGS, async |call| Ok(call.control.node.backlogs_report()))
         .serve(endpoints::LINKS, async |call| Ok(call.control.node.links_report().await))
         .serve(endpoints::SETTINGS, async |call| Ok(call.control.settings_report().await))
         .serve(endpoints::RELOAD_SETTINGS, async |call| Ok(call.control.reload_cluster().await))

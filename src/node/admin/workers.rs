@@ -6,7 +6,7 @@ use crate::start::Node;
 use quorate_admin::admin_api::{LastStepInfo, WorkerActivity, WorkerInfo, WorkersReport};
 use quorate_base::env::{Monotonic, WorkerPhase, WorkerState};
 
-fn millis(span: Duration) -> u64 {
+pub(super) fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -74,13 +74,20 @@ const workersCard = ({ node, workers }) => card(`Background workers on ${node}`,
   { title: 'Total since startup', kind: 'number', cell: (it) => (it.counts ? `${count(it.total)} ${it.counts}` : NONE) },
 ], workers));
 
+const backlogsCard = ({ node }, { backlogs }) => card(`Backlogs on ${node}`, { line: 'quorate workers' }, table('Backlogs', [
+  { title: 'Backlog', kind: 'name', cell: (it) => (it.is_growing ? [`${it.name} `, badge('growing', 'bad')] : it.name) },
+  { title: 'Size', kind: 'number', cell: (it) => (it.unit === 'bytes' ? bytes(it.size) : count(it.size)) },
+  { title: 'Due for', kind: 'number', cell: (it) => (it.age_ms ? span(it.age_ms / 1000) : NONE) },
+  { title: 'Write delay', kind: 'number', cell: (it) => (it.write_delay_ms ? `${count(it.write_delay_ms)} ms` : NONE) },
+], backlogs));
+
 export async function show(page) {
   const content = h('div.stack');
   const does = (action, kind) => button(ORDERS[action].title, async () => (await order(action)) && refresh(), { class: kind });
   fill(page.root, heading('Repair'), content);
   const refresh = await page.every(2000, async () => {
-    const [repair, hints, workers] = await Promise.all(['repair', 'hints', 'workers'].map((path) => admin('GET', path)));
+    const [repair, hints, workers, backlogs] = await Promise.all(['repair', 'hints', 'workers', 'backlogs'].map((path) => admin('GET', path)));
     const status = await lastStatus();
-    update(content, proofsCard(repair, does, downMembers(status).length ? await countInSync(status) : null), repair.unproven.length > 0 && unprovenCard(repair), hintsCard(hints), workersCard(workers));
+    update(content, proofsCard(repair, does, downMembers(status).length ? await countInSync(status) : null), repair.unproven.length > 0 && unprovenCard(repair), hintsCard(hints), backlogsCard(workers, backlogs), workersCard(workers));
   });
 }

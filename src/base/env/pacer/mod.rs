@@ -103,6 +103,14 @@ impl Pacer {
         self.backlogs.lock().values().map(|it| it.write_delay(now)).max().unwrap_or_default()
     }
 
+    /// Waits for the current [`Pacer::write_delay`].
+    pub async fn delay_write(&self) {
+        let delay = self.write_delay();
+        if !delay.is_zero() {
+            self.clock.sleep(delay).await;
+        }
+    }
+
     /// Returns the status of each backlog that has been reported.
     #[must_use]
     pub fn backlogs(&self) -> Vec<BacklogStatus> {

@@ -52,6 +52,11 @@ health_codes! {
         action: "Repair the file or the webhook that the finding names. If the destination is only \
             too slow, raise `audit.webhook_batch_size` or `audit.queue_size`. Dropped lines cannot \
             be recovered.";
+    BacklogGrowing = "BACKLOG_GROWING", Warning,
+        meaning: "Background work of a node is overdue, and its amount has grown for five minutes. \
+            The disks can fill with data that clients have already replaced or deleted.",
+        action: "Resolve the other findings first, because most work waits for replicas that are \
+            down. `quorate workers` on that node shows each backlog and the errors of the workers.";
     BucketCopyDiffers = "BUCKET_COPY_DIFFERS", Warning,
         meaning: "The last comparison of a bucket's copy with its home found keys that differ, \
             although no change of them was in transit.",

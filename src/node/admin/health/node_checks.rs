@@ -56,6 +56,7 @@ impl Node {
         findings.extend(self.zone_unsafe_finding(peers));
         findings.extend(self.voter_zone_finding());
         findings.extend(packing_finding(peers));
+        findings.extend(crate::admin::backlogs::finding(peers));
         findings.extend(self.upgrade_finding(peers));
         for peer in self.membership.strangers_among(peers) {
             findings.push(HealthCode::ClusterMismatch.finding(
