@@ -113,6 +113,7 @@ const IO_MODULES: &[&str] = &[
     "store/os_disk.rs",
     "store/page_cache.rs",
     "store/rocks.rs",
+    "store/rocks_tuner.rs",
     "cluster/membership/identity.rs",
     "network/net/runtime.rs",
     "network/net/endpoint.rs",

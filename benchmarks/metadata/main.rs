@@ -23,6 +23,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The number of PUTs in one write, as in a group commit of a busy node.
 const GROUP: usize = 32;
+/// The number of operations between two adjustments of the store, which a node makes every 10 s.
+const TUNE_INTERVAL: u64 = 20_000;
 /// The number of threads that share the operations of a phase. The threads run one after another,
 /// because a node's blocking threads also come and go, and each may allocate from another arena.
 const THREADS: u64 = 5;
@@ -47,6 +49,9 @@ struct Arguments {
     /// Size of the block cache in MiB
     #[arg(long, default_value_t = 753)]
     cache: u64,
+    /// Size in MiB to which the write buffers may grow
+    #[arg(long, default_value_t = 753)]
+    write_buffers: u64,
     /// Write bodies to blob files, as store.blob_files does
     #[arg(long)]
     blob_files: bool,
@@ -114,6 +119,9 @@ impl Benchmark {
                 }
                 Phase::List => self.list(number)?,
             }
+            if time % TUNE_INTERVAL == 0 {
+                self.store.tune();
+            }
             if pending == GROUP {
                 self.store.write(&[std::mem::take(&mut batch)], Durability::Derived)?;
                 pending = 0;
@@ -178,7 +186,7 @@ fn main() -> anyhow::Result<()> {
         MetaOptions { block_cache: ByteCount::mib(arguments.cache), ..MetaOptions::default() };
     let inline =
         if arguments.blob_files { InlineStorage::BlobFiles } else { InlineStorage::Tables };
-    let store = RocksMeta::open_with(&arguments.data, options, inline)?;
+    let store = RocksMeta::open_with(&arguments.data, options, inline)?.growing_to(ByteCount::mib(arguments.write_buffers));
     let objects = Objects::new(arguments.size, arguments.order);
     wait_for_compactions()?;
     println!(

@@ -89,6 +89,7 @@ impl Node {
         self.publish_backlogs();
         let (disks, meta) = (self.blobs.segments().clone(), Arc::clone(&self.environment().meta));
         let measure = move || {
+            meta.tune();
             meta.update_metrics();
             (disks.space(), meta.log_bytes(), disks.figures(), meta.figures())
         };

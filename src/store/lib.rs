@@ -29,6 +29,7 @@ mod page_cache;
 mod rocks;
 mod rocks_options;
 mod rocks_stats;
+mod rocks_tuner;
 mod row_changes;
 mod wal_markers;
 

@@ -436,6 +436,10 @@ pub trait MetaStore: Send + Sync + 'static {
         0
     }
 
+    /// Adapts the storage engine to its data and its disk. Call this method every few seconds.
+    #[doc(hidden)]
+    fn tune(&self) {}
+
     /// Updates the gauges that are specific to this storage engine.
     fn update_metrics(&self) {}
 }

@@ -33,11 +33,13 @@ use super::meta::{
 };
 use super::metrics::{CACHED_ROW_READS, CORRUPT_ROWS, UNCACHED_ROW_READS};
 use super::os_disk::retry_while_locked;
-use super::rocks_options::{InlineStorage, MetaOptions, database_options, family_options};
+use super::rocks_options::{InlineStorage, MetaOptions, database_options, family_options, recovery_buffer};
 use super::rocks_stats::{BLOB_BYTES, EngineStats, sum_property};
+use super::rocks_tuner::Tuner;
 use super::row_changes::{RowChange, net_changes};
 use super::wal_markers::WalMarkers;
 use quorate_base::env::{is_async_thread, leave_runtime, log, note_disk_call};
+use quorate_base::types::ByteCount;
 
 /// Bytes reserved in a write batch for the framing of each row, and for the header and the marker.
 const FRAMING_BYTES: usize = 34;
@@ -52,8 +54,9 @@ pub struct RocksMeta {
     pub(super) database: DB,
     path: PathBuf,
     cache: Cache,
-    buffers: WriteBufferManager,
-    /// Disk space in bytes for a flush of all memtables plus a WAL of the same size.
+    pub(super) buffers: WriteBufferManager,
+    pub(super) tuner: Mutex<Tuner>,
+    /// Disk space in bytes for a flush of the initial write buffers plus a WAL of the same size.
     working_room: u64,
     markers: WalMarkers,
     /// The options of a read that must not access the disk.
@@ -98,6 +101,9 @@ impl RocksMeta {
         let cache = Cache::new_lru_cache(options.block_cache.as_usize());
         let buffers =
             WriteBufferManager::new_write_buffer_manager(options.write_buffers.as_usize(), false);
+        let tuner = Tuner::new(path, options.write_buffers.0, inline);
+        // Recovery may need the space. The file exists only if the buffers of the last run grew.
+        drop(tuner.reserve(0));
         let opener = DatabaseOpener { path, cache: &cache, buffers: &buffers, options, inline };
         let database = retry_while_locked(|| opener.database())?;
         let markers = markers_of(&database).map_err(|error| open_error(path, &error))?;
@@ -108,6 +114,7 @@ impl RocksMeta {
             path: path.to_owned(),
             cache,
             buffers,
+            tuner: Mutex::new(tuner),
             working_room: options.write_buffers.0.saturating_mul(2),
             markers,
             memory_only,
@@ -116,6 +123,14 @@ impl RocksMeta {
             stopped: Mutex::new(None),
             corrupt_reads: Mutex::default(),
         })
+    }
+
+    /// Allows [`MetaStore::tune`] to grow the write buffers to `limit`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn growing_to(mut self, limit: ByteCount) -> Self {
+        self.tuner.get_mut().limit = limit.0;
+        self
     }
 
     fn family(&self, family: Family) -> Result<&ColumnFamily, StoreError> {
@@ -202,7 +217,7 @@ impl RocksMeta {
         self.int_property(family, properties::ESTIMATE_NUM_KEYS)
     }
 
-    fn int_property(&self, family: Family, property: &properties::PropName) -> u64 {
+    pub(super) fn int_property(&self, family: Family, property: &properties::PropName) -> u64 {
         let Ok(handle) = self.family(family) else { return 0 };
         self.database.property_int_value_cf(handle, property).ok().flatten().unwrap_or(0)
     }
@@ -375,9 +390,13 @@ impl MetaStore for RocksMeta {
     }
 
     fn log_bytes(&self) -> u64 {
-        let files = std::fs::read_dir(self.database.path()).into_iter().flatten().flatten();
-        let logs = files.filter(|file| file.path().extension().is_some_and(|it| it == "log"));
-        logs.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
+        log_bytes_in(&self.path)
+    }
+
+    fn tune(&self) {
+        if let (Ok(()), Ok(space)) = (self.check_running(), rustix::fs::statvfs(&self.path)) {
+            self.tuner.lock().adjust(self, space.f_bavail.saturating_mul(space.f_frsize));
+        }
     }
 
     fn figures(&self) -> MetaStats {
@@ -462,9 +481,18 @@ impl DatabaseOpener<'_> {
     }
 
     fn family(&self, family: Family) -> ColumnFamilyDescriptor {
-        let options = family_options(family, self.cache, self.options, self.inline);
+        let mut options = family_options(family, self.cache, self.options, self.inline);
+        if family == Family::Inline {
+            options.set_write_buffer_size(recovery_buffer(self.options, log_bytes_in(self.path)));
+        }
         ColumnFamilyDescriptor::new(family.name(), options)
     }
+}
+
+fn log_bytes_in(directory: &Path) -> u64 {
+    let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let logs = files.filter(|file| file.path().extension().is_some_and(|it| it == "log"));
+    logs.filter_map(|file| file.metadata().ok()).map(|metadata| metadata.len()).sum()
 }
 
 fn markers_of(database: &DB) -> Result<WalMarkers, rocksdb::Error> {

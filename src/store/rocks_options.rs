@@ -18,13 +18,22 @@ use quorate_base::types::ByteCount;
 /// Cores for each background thread. RocksDB gives a quarter of those threads to flushes and the
 /// rest to compactions, and needs at least one for each.
 const CORES_PER_BACKGROUND_JOB: usize = 2;
-const BACKGROUND_JOBS_MIN: i32 = 2;
+/// With two compaction threads, a long compaction of bodies cannot stall the other column families.
+const BACKGROUND_JOBS_MIN: i32 = 3;
 const BACKGROUND_JOBS_MAX: i32 = 16;
+/// Background threads for each part of a compaction of level 0, which otherwise uses one core.
+const JOBS_PER_SUBCOMPACTION: u32 = 4;
+/// Bytes of a new table file after which writeback starts, so that a sync of the log does not queue
+/// behind the whole file.
+const WRITEBACK_BYTES: u64 = 1 << 20;
+/// RocksDB's defaults for the number of files that level 0 collects, and for the next level's size.
+const LEVEL_ZERO_FILES: u64 = 4;
+const LEVEL_BASE_BYTES_MIN: u64 = 256 << 20;
 /// Bloom filter bits per key. With 10 bits, about 1% of lookups for absent keys read a block.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 /// The column families in which requests look up keys that the memtable often lacks. RocksDB zeroes
 /// a memtable's Bloom filter when it creates the memtable, so other families have none.
-const FILTERED_FAMILIES: [Family; 6] = [
+pub(super) const FILTERED_FAMILIES: [Family; 6] = [
     Family::Objects,
     Family::Inline,
     Family::Votes,
@@ -86,6 +95,8 @@ pub(super) fn database_options(buffers: &WriteBufferManager, mode: DBRecoveryMod
     options.set_track_and_verify_wals_in_manifest(true);
     options.set_write_buffer_manager(buffers);
     options.set_max_background_jobs(background_jobs());
+    options.set_max_subcompactions(background_jobs().unsigned_abs().div_ceil(JOBS_PER_SUBCOMPACTION));
+    options.set_bytes_per_sync(WRITEBACK_BYTES);
     // This limits open SST files and blob files. The indexes of SST files are in the block cache.
     options.set_max_open_files(i32::try_from(table_files_max()).unwrap_or(i32::MAX));
     // Otherwise, a read from the cache can delete obsolete files on an async thread.
@@ -101,6 +112,18 @@ fn background_jobs() -> i32 {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let jobs = i32::try_from(cores / CORES_PER_BACKGROUND_JOB).unwrap_or(i32::MAX);
     jobs.clamp(BACKGROUND_JOBS_MIN, BACKGROUND_JOBS_MAX)
+}
+
+/// Returns the size of the base level for memtables of `buffer` bytes. RocksDB also compacts level 0
+/// when it reaches this size, so a smaller level would be rewritten after every flush.
+pub(super) fn level_base_bytes(buffer: u64) -> u64 {
+    buffer.saturating_mul(LEVEL_ZERO_FILES).max(LEVEL_BASE_BYTES_MIN)
+}
+
+/// Returns the memtable size for the bodies of a store that must replay `log_bytes`. Small memtables
+/// would turn the log of grown buffers into enough files to stall writes.
+pub(super) fn recovery_buffer(options: MetaOptions, log_bytes: u64) -> usize {
+    options.write_buffers.max(ByteCount(log_bytes / (2 * LEVEL_ZERO_FILES))).as_usize()
 }
 
 /// Adds the merge operands to a row's sum.
@@ -137,6 +160,7 @@ pub(super) fn family_options(
     // The write buffer manager limits the total, and one busy column family may use nearly all of
     // it.
     family.set_write_buffer_size(options.write_buffers.as_usize());
+    family.set_max_bytes_for_level_base(level_base_bytes(options.write_buffers.0));
     // Each column family allocates whole arena blocks. The blocks of a dozen busy families must not
     // fill the write buffers.
     family.set_arena_block_size((options.write_buffers.as_usize() / 32).min(1 << 20));

@@ -8,6 +8,7 @@ use rocksdb::{BottommostLevelCompaction, ColumnFamily, CompactOptions};
 
 use super::descriptors::table_files_max;
 use super::rocks_stats::EngineStats;
+use super::rocks_tuner::{RESERVE_FILE, SKIPPED_ENTRIES_MAX};
 use super::{
     Batch, Cached, Durability, Family, InlineStorage, KeyRange, MetaOptions, MetaStore, RocksMeta,
     StoreError, Visit,
@@ -240,4 +241,96 @@ fn small_filters_spare_absent_keys_the_memtable_search() {
 
         assert_eq!(counters.metric(PerfMetric::BloomMemtableMissCount), 100, "{family:?}");
     }
+}
+
+const AMPLE_SPACE: u64 = 1 << 40;
+
+fn tune(meta: &RocksMeta, free: u64) -> usize {
+    meta.tuner.lock().adjust(meta, free);
+    meta.buffers.get_buffer_size() >> 20
+}
+
+/// Opens a store with 9 MiB of bodies, whose buffers may grow from 4 MiB to 12 MiB.
+fn growing_store(directory: &Path) -> RocksMeta {
+    let options = MetaOptions { write_buffers: ByteCount::mib(4), ..MetaOptions::default() };
+    let meta = RocksMeta::open(directory, options).unwrap().growing_to(ByteCount::mib(12));
+    assert_eq!(tune(&meta, AMPLE_SPACE), 4, "an empty store needs no large buffers");
+    put(&meta, 0..2_304, BODY_BYTES);
+    meta
+}
+
+fn buffered_entries(meta: &RocksMeta, family: Family) -> u64 {
+    meta.int_property(family, rocksdb::properties::NUM_ENTRIES_ACTIVE_MEM_TABLE)
+}
+
+#[test]
+fn write_buffers_grow_with_the_data_and_shrink_before_the_disk_is_full() {
+    let directory = tempfile::tempdir().unwrap();
+    let meta = growing_store(directory.path());
+    let reserved = || directory.path().join(RESERVE_FILE).metadata().map_or(0, |it| it.len() >> 20);
+
+    assert_eq!((tune(&meta, 300 << 20), reserved()), (4, 0));
+    assert_eq!((tune(&meta, AMPLE_SPACE), reserved()), (12, 8));
+    // The new size applies from the next memtable.
+    put(&meta, [0], BODY_BYTES);
+    for number in 3_000..4_500 {
+        let mut batch = Batch::new();
+        batch.put(Family::Inline, key(number), body(number, BODY_BYTES));
+        meta.write(&[batch], Durability::Derived).unwrap();
+    }
+    assert_eq!(buffered_entries(&meta, Family::Inline), 1_500);
+
+    assert_eq!((tune(&meta, 300 << 20), reserved()), (8, 4));
+    assert_eq!(buffered_entries(&meta, Family::Inline), 0);
+    assert_eq!((tune(&meta, 0), reserved()), (4, 0));
+
+    assert_eq!((tune(&meta, AMPLE_SPACE), reserved()), (12, 8));
+    drop(meta);
+    assert_readable(&open(directory.path(), InlineStorage::Tables), 3_000..4_500);
+    assert_eq!(reserved(), 0, "recovery may need the reserved space");
+}
+
+#[test]
+fn write_buffers_do_not_grow_without_their_reserve() {
+    let directory = tempfile::tempdir().unwrap();
+    let meta = growing_store(directory.path());
+    std::fs::create_dir(directory.path().join(RESERVE_FILE)).unwrap();
+
+    assert_eq!(tune(&meta, AMPLE_SPACE), 4);
+}
+
+#[test]
+fn grown_buffers_do_not_retain_the_deletions_of_a_queue() {
+    let directory = tempfile::tempdir().unwrap();
+    let meta = growing_store(directory.path());
+    tune(&meta, AMPLE_SPACE);
+    let mut batch = Batch::new();
+    (0..SKIPPED_ENTRIES_MAX).for_each(|it| batch.delete(Family::Unrefs, it.to_be_bytes().to_vec()));
+    batch.put(Family::Objects, key(0), "record");
+    meta.write(&[batch], Durability::Derived).unwrap();
+
+    tune(&meta, AMPLE_SPACE);
+
+    assert_eq!([Family::Unrefs, Family::Objects].map(|it| buffered_entries(&meta, it)), [0, 1]);
+}
+
+#[test]
+fn blob_files_are_rewritten_only_while_they_hold_garbage() {
+    let directory = tempfile::tempdir().unwrap();
+    let meta = open(directory.path(), InlineStorage::BlobFiles);
+    let garbage = || EngineStats::of(&meta.database).blob_garbage_bytes;
+    tune(&meta, AMPLE_SPACE);
+    (0..4).for_each(|file| put(&meta, file * 10..file * 10 + 10, BODY_BYTES));
+    let written = files(directory.path(), ".blob");
+
+    compact(&meta);
+    assert_eq!(files(directory.path(), ".blob"), written);
+
+    put(&meta, (0..40).step_by(2), BODY_BYTES);
+    compact(&meta);
+    let before = garbage();
+    tune(&meta, AMPLE_SPACE);
+    compact(&meta);
+    assert!(garbage() < before, "{} of {before}", garbage());
+    assert_readable(&meta, 0..40);
 }

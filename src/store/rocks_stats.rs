@@ -11,7 +11,7 @@ use quorate_base::env::metrics::{gauge, gauges};
 
 /// The property for the size of a column family's blob files, including their garbage.
 pub(super) const BLOB_BYTES: &str = "rocksdb.total-blob-file-size";
-const BLOB_GARBAGE_BYTES: &str = "rocksdb.live-blob-file-garbage-size";
+pub(super) const BLOB_GARBAGE_BYTES: &str = "rocksdb.live-blob-file-garbage-size";
 const BLOB_FILES: &str = "rocksdb.num-blob-files";
 /// The number of levels in each column family, which is RocksDB's default.
 const LEVELS: usize = 7;
