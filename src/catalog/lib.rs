@@ -16,6 +16,7 @@
 //! 6. In a bucket with subscriptions, a write and its outbox entry are decided together.
 
 mod body;
+mod body_limiter;
 mod bucket_metrics;
 mod change_recorder;
 mod change_stamper;
@@ -76,6 +77,7 @@ mod write_context;
 mod write_hook;
 
 pub use body::{BodyError, BodyMd5, BodySource, VerifiedBody, is_small_body};
+pub use body_limiter::STREAMED_BODY_KIB;
 pub use bucket_metrics::{BucketTraffic, CountedBucket, export_bucket_usage};
 pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher, ChecksumKind};
 pub use class_media::ClassMedia;

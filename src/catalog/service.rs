@@ -4,7 +4,6 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
@@ -19,6 +18,7 @@ use quorate_cluster::tables::{
 };
 use quorate_registry::{BucketRecord, Registry};
 
+use super::body_limiter::BodyLimiter;
 use super::classes::StorageClasses;
 use super::error::CatalogError;
 use super::jobs::{Assignment, JobIndex};
@@ -44,36 +44,14 @@ pub struct CatalogLimits {
     /// The largest body that is sent to the object record's replicas in one message. The default is
     /// 1 MiB.
     pub attached_max: ByteCount,
-    /// The maximum number of request bodies in flight. Further requests get 503 SlowDown. The
-    /// default is 256.
+    /// The maximum number of streamed request bodies in flight. A buffered body counts as a fraction.
+    /// Further requests get 503 SlowDown. The default is 256.
     pub bodies_max: usize,
 }
 
 impl Default for CatalogLimits {
     fn default() -> Self {
         Self { inline_max: ByteCount::kib(16), attached_max: ByteCount::mib(1), bodies_max: 256 }
-    }
-}
-
-/// The limit on request bodies that this node receives concurrently.
-pub(super) struct BodyLimiter {
-    permits: Semaphore,
-    max: usize,
-}
-
-impl BodyLimiter {
-    pub(super) fn new(max: usize) -> Self {
-        Self { permits: Semaphore::new(max), max }
-    }
-
-    /// Acquires a permit for one request body.
-    ///
-    /// # Errors
-    /// Returns [`CatalogError::SlowDown`] if no permit is available.
-    pub(super) fn try_acquire(&self) -> Result<SemaphorePermit<'_>, CatalogError> {
-        self.permits.try_acquire().map_err(|_| CatalogError::SlowDown {
-            reason: format!("the limit on concurrent request bodies ({}) was reached", self.max),
-        })
     }
 }
 
@@ -231,6 +209,13 @@ impl Catalog {
     #[must_use]
     pub fn bodies_max(&self) -> usize {
         self.limits.bodies_max
+    }
+
+    /// Returns the memory in KiB that an object body of the declared `length` reserves.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn body_kib(&self, length: Option<u64>) -> usize {
+        self.bodies.kib_of(length)
     }
 
     /// Returns the local purge watermark of a partition's records, or zero if it is unknown. Writes

@@ -17,7 +17,8 @@ use super::key_messages::KeyRequest;
 use super::messages::{CatalogReply, CatalogRequest};
 use super::pack_state::PackSettings;
 use super::rows::{ObjectRow, UploadRow, VersionRow};
-use super::service::{BodyLimiter, Catalog, CatalogLimits};
+use super::body_limiter::BodyLimiter;
+use super::service::{Catalog, CatalogLimits};
 use super::usage::{CountResult, CountedKeys};
 use super::values::{KvRow, RegisterRow};
 use super::write_hook::CatalogWriteHook;
@@ -73,7 +74,7 @@ impl Catalog {
             registry,
             blobs,
             limits,
-            bodies: Arc::new(BodyLimiter::new(limits.bodies_max)),
+            bodies: Arc::new(BodyLimiter::new(limits.bodies_max, limits.attached_max.0)),
             lost_writes: Arc::clone(&write_hook.lost_writes),
             key_locks: Arc::default(),
             classes: Arc::new(classes),

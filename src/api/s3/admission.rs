@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_catalog::is_small_body;
+use quorate_catalog::STREAMED_BODY_KIB;
 use quorate_network::http::admission::{Permit, PermitPool};
 use quorate_network::http::{Slot, Slots};
 use quorate_registry::OwnerId;
@@ -27,11 +27,11 @@ pub(crate) struct Admission {
     forms: Slots,
     listeners: Arc<PermitPool<OwnerId>>,
     uploads: Arc<PermitPool<OwnerId>>,
-    large_bodies: Arc<PermitPool<OwnerId>>,
+    body_kib: Arc<PermitPool<OwnerId>>,
     document_bytes: Arc<PermitPool<OwnerId>>,
 }
 
-/// The permits for one upload: a request slot and, unless the body is small, a buffer slot.
+/// The permits for one upload: a request slot and, unless the body is small, its memory.
 pub(crate) struct BodyPermit {
     _request: Permit<OwnerId>,
     _memory: Option<Permit<OwnerId>>,
@@ -39,15 +39,15 @@ pub(crate) struct BodyPermit {
 
 impl Admission {
     /// Creates the limits for a node that accepts `requests_max` concurrent requests and
-    /// `bodies_max` concurrent large bodies.
+    /// `bodies_max` concurrent streamed bodies.
     pub(crate) fn new(requests_max: usize, bodies_max: usize) -> Self {
         let pool = |capacity, total_max| PermitPool::new(share_of_one_caller(capacity), total_max);
         let admission = Self {
             forms: Slots::default(),
             // The listener limits the total number of requests, and the catalog limits the total
-            // number of bodies.
+            // memory of bodies.
             uploads: pool(requests_max, usize::MAX),
-            large_bodies: pool(bodies_max, usize::MAX),
+            body_kib: PermitPool::new(share_of_one_caller(bodies_max).saturating_mul(STREAMED_BODY_KIB), usize::MAX),
             listeners: pool(LISTENERS_MAX, LISTENERS_MAX),
             document_bytes: pool(DOCUMENTS_BYTES_MAX, DOCUMENTS_BYTES_MAX),
         };
@@ -77,17 +77,17 @@ impl Admission {
         acquire(&self.listeners, caller, 1, "event listeners")
     }
 
-    /// Admits an upload by `caller`. `length` is the size of the body in bytes, if known.
+    /// Admits an upload by `caller` that reserves `kib` KiB of memory.
     ///
     /// # Errors
     /// Returns `SlowDown` if the caller has too many uploads in progress.
     pub(crate) fn admit_body(
         &self,
         caller: &Caller,
-        length: Option<u64>,
+        kib: usize,
     ) -> Result<BodyPermit, S3Error> {
-        let memory = (!is_small_body(length))
-            .then(|| acquire(&self.large_bodies, caller, 1, "large uploads"))
+        let memory = (kib > 0)
+            .then(|| acquire(&self.body_kib, caller, kib, "KiB of uploads"))
             .transpose()?;
         Ok(BodyPermit { _memory: memory, _request: acquire(&self.uploads, caller, 1, "uploads")? })
     }
@@ -141,7 +141,7 @@ const fn share_of_one_caller(capacity: usize) -> usize {
 mod tests {
     use std::sync::Arc;
 
-    use super::Admission;
+    use super::{Admission, STREAMED_BODY_KIB};
     use crate::s3::access::caller::Caller;
     use crate::s3::operation::Operation;
     use crate::s3::request::Request;
@@ -195,27 +195,27 @@ mod tests {
     fn one_credential_cannot_use_every_body_slot() {
         let admission = Admission::new(8, 4);
         let mut slow: Vec<_> =
-            (0..3).map(|_| admission.admit_body(&caller("slow"), None).unwrap()).collect();
+            (0..3).map(|_| admission.admit_body(&caller("slow"), STREAMED_BODY_KIB).unwrap()).collect();
 
-        assert!(admission.admit_body(&caller("slow"), None).is_err());
+        assert!(admission.admit_body(&caller("slow"), STREAMED_BODY_KIB).is_err());
         assert!(
-            admission.admit_body(&caller("other"), None).is_ok()
-                && admission.admit_body(&Caller::Anonymous, None).is_ok()
+            admission.admit_body(&caller("other"), STREAMED_BODY_KIB).is_ok()
+                && admission.admit_body(&Caller::Anonymous, STREAMED_BODY_KIB).is_ok()
         );
         slow.pop();
-        assert!(admission.admit_body(&caller("slow"), None).is_ok());
+        assert!(admission.admit_body(&caller("slow"), STREAMED_BODY_KIB).is_ok());
     }
 
     #[test]
     fn small_bodies_count_as_uploads_but_not_as_large_bodies() {
         let admission = Admission::new(8, 4);
-        let take = |owner, length| admission.admit_body(&caller(owner), Some(length));
-        let _large: Vec<_> = (0..3).map(|_| take("many", 1 << 20).unwrap()).collect();
-        assert!(take("many", (64 << 10) + 1).is_err());
+        let take = |owner, kib| admission.admit_body(&caller(owner), kib);
+        let _large: Vec<_> = (0..3).map(|_| take("many", STREAMED_BODY_KIB).unwrap()).collect();
+        assert!(take("many", 1).is_err());
 
-        let _small: Vec<_> = (0..3).map(|_| take("many", 64 << 10).unwrap()).collect();
+        let _small: Vec<_> = (0..3).map(|_| take("many", 0).unwrap()).collect();
 
-        assert!(take("many", 1).is_err() && take("other", 1).is_ok());
+        assert!(take("many", 0).is_err() && take("other", 0).is_ok());
     }
 
     #[test]

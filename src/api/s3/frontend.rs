@@ -458,11 +458,12 @@ impl S3Frontend {
         operation.reject_unsupported_headers(&request)?;
         let expectations =
             BodyExpectations::from_request(&request, &payload, operation.body_kind())?;
-        // Only a PutObject can count as a small upload, which needs no buffer slot. A part needs a
-        // buffer regardless of its size, and the size of a copy is not known yet.
+        // Only a PutObject reserves memory in proportion to its length. A part is streamed
+        // regardless of its size, and the size of a copy is not known yet.
         let length = expectations.length.filter(|_| matches!(operation, Operation::PutObject(_)));
+        let kib = shared.catalog.body_kib(length);
         let permit = transfers_data
-            .then(|| shared.admission.admit_body(&caller, length).map(Arc::new))
+            .then(|| shared.admission.admit_body(&caller, kib).map(Arc::new))
             .transpose()?;
         let (shared, ids) = (shared.clone(), ids.clone());
         let call = Call { shared, request, caller, peer, access, ids, permit, catalog: None };

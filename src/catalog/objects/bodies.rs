@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::body::{BodySource, VerifiedBody, is_small_body};
+use crate::body::{BodySource, VerifiedBody};
 use crate::checksum::Checksum;
 use crate::encoding_policy::manifest_code;
 use crate::encryption::{BodyKey, Encryption};
@@ -141,7 +141,7 @@ impl Catalog {
         small_bodies: SmallBodies,
     ) -> Result<StoredBody, CatalogError> {
         let _body_permit =
-            (!is_small_body(body.length())).then(|| self.bodies.try_acquire()).transpose()?;
+            self.bodies.try_acquire_for(body.length())?;
         let attached_max = self.limits.attached_max.as_usize();
         let declared_length =
             body.length().and_then(|length| usize::try_from(length).ok()).unwrap_or(0);
@@ -166,6 +166,7 @@ impl Catalog {
             let location = BodyLocation::Inline { crc: Crc32c::of(&data), length };
             return body_cipher.stored((location, data), size as u64, verified);
         }
+        let _turn = self.bodies.wait_to_send(&*self.coordinator.context().clock, size).await?;
         let extent = boxed_future(|| self.blobs.put_small(params, data)).await?;
         let location = BodyLocation::Extents(vec![extent]);
         body_cipher.stored((location, Bytes::new()), size as u64, verified)
