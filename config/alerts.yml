@@ -116,7 +116,7 @@ groups:
         expr: avg_over_time(quorate_store_writes_stalled[10m]) > 0.25
         for: 10m
         annotations:
-          summary: "RocksDB delays this node's writes because compaction is behind. Use a faster metadata disk, raise store.write_buffers, or add nodes."
+          summary: "RocksDB delays this node's writes because compaction is behind. Use a faster metadata disk, raise limits.memory, or add nodes."
       - alert: QuorateTooManyTableFiles
         expr: sum without (kind) (quorate_store_files) > quorate_store_open_files_max
         for: 1h

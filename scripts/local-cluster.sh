@@ -106,7 +106,7 @@ TOML
 }
 
 start_node() {
-    local i=$1 dir pid
+    local i=$1 dir pid count kib
     dir=$(folder "$i")
     if pid=$(running "$i"); then
         say "node $i is already running (pid $pid)"
@@ -123,6 +123,13 @@ start_node() {
             < <(compgen -e | grep -E '^(QUORATE_ROOT_|MINIO_(ROOT_|ACCESS_KEY|SECRET_KEY))' || true)
         clean+=("QUORATE_ROOT_ACCESS_KEY_ID_FILE=$LOCAL/root-key-id")
         clean+=("QUORATE_ROOT_SECRET_ACCESS_KEY_FILE=$LOCAL/root-secret")
+    fi
+    # The default budget is a quarter of the memory, so more than three nodes divide three quarters.
+    count=$(known_nodes | wc -l)
+    if ((count > 3)) && ! grep -q '^memory *=' "$dir/quorate.toml"; then
+        read -r _ kib _ </proc/meminfo
+        kib=$((kib * 3 / 4 / count))
+        clean+=("QUORATE_LIMITS__MEMORY=$((kib > 65536 ? kib / 1024 : 64))MiB")
     fi
     env "${clean[@]}" setsid --fork bash -c 'echo $$ >"$1"; exec "$2" server --config "$3"' \
         quorate-start "$dir/pid" "$BIN" "$dir/quorate.toml" >>"$dir/log" 2>&1 </dev/null
@@ -285,6 +292,8 @@ start() {
     fi
     for ((i = 1; i <= n; i++)); do
         [[ -e "$(folder "$i")/quorate.toml" ]] || configure "$i" "$n"
+    done
+    for ((i = 1; i <= n; i++)); do
         start_node "$i"
     done
     for ((i = 1; i <= n; i++)); do wait_live "$i"; done

@@ -186,7 +186,8 @@ fn main() -> anyhow::Result<()> {
         MetaOptions { block_cache: ByteCount::mib(arguments.cache), ..MetaOptions::default() };
     let inline =
         if arguments.blob_files { InlineStorage::BlobFiles } else { InlineStorage::Tables };
-    let store = RocksMeta::open_with(&arguments.data, options, inline)?.growing_to(ByteCount::mib(arguments.write_buffers));
+    let store = RocksMeta::open_with(&arguments.data, options, inline)?
+        .growing_to(ByteCount::mib(arguments.write_buffers));
     let objects = Objects::new(arguments.size, arguments.order);
     wait_for_compactions()?;
     println!(

@@ -64,7 +64,11 @@ impl BodyLimiter {
 
     /// Waits for a turn to send a buffered body. Thousands of slow uploads can end together, and a
     /// replica would reject that many messages. The request limit bounds the number of waiters.
-    pub(super) async fn wait_to_send(&self, clock: &dyn Clock, bytes: usize) -> Result<SemaphorePermit<'_>, CatalogError> {
+    pub(super) async fn wait_to_send(
+        &self,
+        clock: &dyn Clock,
+        bytes: usize,
+    ) -> Result<SemaphorePermit<'_>, CatalogError> {
         let units = u32::try_from(bytes.div_ceil(SEND_UNIT_BYTES)).unwrap_or(u32::MAX);
         let units = units.min(SEND_UNITS_PER_BODY_MAX);
         if let Ok(turn) = self.sending.try_acquire_many(units) {
@@ -90,6 +94,9 @@ mod tests {
             permits.iter().flatten().count()
         };
 
-        assert_eq!([Some(65_536), Some(70_000), Some(100_001), None].map(admitted), [100, 29, 2, 2]);
+        assert_eq!(
+            [Some(65_536), Some(70_000), Some(100_001), None].map(admitted),
+            [100, 29, 2, 2]
+        );
     }
 }

@@ -11,13 +11,13 @@ use quorate_cluster::tables::{Coordinator, Repair, Tables};
 use quorate_network::net::{HandlerError, Message};
 use quorate_registry::Registry;
 
+use super::body_limiter::BodyLimiter;
 use super::classes::StorageClasses;
 use super::gc::GcSettings;
 use super::key_messages::KeyRequest;
 use super::messages::{CatalogReply, CatalogRequest};
 use super::pack_state::PackSettings;
 use super::rows::{ObjectRow, UploadRow, VersionRow};
-use super::body_limiter::BodyLimiter;
 use super::service::{Catalog, CatalogLimits};
 use super::usage::{CountResult, CountedKeys};
 use super::values::{KvRow, RegisterRow};

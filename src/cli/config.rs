@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::anyhow;
 use clap::Subcommand;
 
-use quorate_node::config::{ConfigError, with_minio_env_file};
+use quorate_node::config::{ConfigError, ExtendedConfig, with_minio_env_file};
 use quorate_node::{preflight, preflight_extensions};
 
 use super::config_source::{ConfigSource, ResolvedConfig};
@@ -75,6 +75,8 @@ async fn check(file: PathBuf) -> anyhow::Result<Report> {
     if !problems.is_empty() {
         return Err(ConfigError::Unusable(problems).into());
     }
+    let ExtendedConfig { config, extensions } =
+        ExtendedConfig { config, extensions }.with_memory_shares();
     let mut text = format!("{} is valid. Effective settings:\n", file.display());
     for (setting, value) in config.understood().into_iter().chain(extensions.changed_settings()) {
         text += &format!("  {setting} = {value}\n");

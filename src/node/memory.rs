@@ -1,8 +1,4 @@
-//! The default size of the RocksDB block cache.
-//!
-//! The cache holds rows and their indexes. While a bucket's rows fit into the cache, the cost of a
-//! read does not depend on the size of the bucket. Otherwise each read also accesses the page cache
-//! or the disk.
+//! The default memory budget, which follows the memory of the machine or of the cgroup.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,22 +7,23 @@ use rustix::system::sysinfo;
 
 use quorate_base::types::ByteCount;
 
-/// The cache gets the available memory divided by this number. The share is small because several
-/// nodes and other programs may run on one machine.
-const MEMORY_DIVISOR: u64 = 32;
-const CACHE_MIN: ByteCount = ByteCount::mib(64);
-const CACHE_MAX: ByteCount = ByteCount::mib(1024);
+/// The budget is the available memory divided by this number. The rest is for the page cache, which
+/// holds object data, and for other nodes and programs on the machine.
+const MEMORY_DIVISOR: u64 = 4;
+/// The size up to which the budget is half of the available memory instead.
+const SMALL_BUDGET: ByteCount = ByteCount::gib(1);
+/// The budget is a multiple of this size, because equal machines report slightly different totals.
+const BUDGET_STEP: ByteCount = ByteCount::mib(32);
 
 /// The file that lists the cgroups of this process.
 const CGROUPS_FILE: &str = "/proc/self/cgroup";
 
-/// Returns the block cache size to use if `store.block_cache` is not set: 1/32 of the machine's
-/// memory or of the cgroup limit, clamped to the range from 64 MiB to 1 GiB.
+/// Returns the budget to use if `limits.memory` is not set.
 #[must_use]
-pub(super) fn default_block_cache() -> ByteCount {
+pub(super) fn default_budget() -> ByteCount {
     let (machine, groups) = (machine_bytes(), fs::read_to_string(CGROUPS_FILE).unwrap_or_default());
     let limits = limit_files(&groups).into_iter().filter_map(|file| fs::read_to_string(file).ok());
-    limits.map(|limit| cache_size(machine, Some(&limit))).fold(cache_size(machine, None), Ord::min)
+    limits.map(|limit| budget(machine, Some(&limit))).fold(budget(machine, None), Ord::min)
 }
 
 /// Returns the memory limit files of the cgroups in `groups` and of all their ancestors. Each file
@@ -51,16 +48,18 @@ fn machine_bytes() -> u64 {
     machine.totalram.saturating_mul(u64::from(machine.mem_unit))
 }
 
-fn cache_size(machine: u64, group: Option<&str>) -> ByteCount {
+fn budget(machine: u64, group: Option<&str>) -> ByteCount {
     let group = group.and_then(|text| text.trim().parse().ok()).unwrap_or(u64::MAX);
-    ByteCount(machine.min(group) / MEMORY_DIVISOR).clamp(CACHE_MIN, CACHE_MAX)
+    let available = machine.min(group);
+    let bytes = (available / MEMORY_DIVISOR).max(SMALL_BUDGET.0.min(available / 2));
+    ByteCount(bytes - bytes % BUDGET_STEP.0)
 }
 
 #[cfg(test)]
 mod tests {
     use std::path::Path;
 
-    use super::{cache_size, limit_files};
+    use super::{budget, limit_files};
     use quorate_base::types::ByteCount;
 
     #[test]
@@ -74,13 +73,13 @@ mod tests {
     }
 
     #[test]
-    fn cache_size_is_a_fraction_of_available_memory() {
+    fn budget_is_a_fraction_of_available_memory() {
         let gib = |count: u64| count << 30;
 
-        assert_eq!(cache_size(gib(16), None), ByteCount::mib(512));
-        assert_eq!(cache_size(gib(16), Some("max\n")), ByteCount::mib(512));
-        assert_eq!(cache_size(gib(16), Some("4294967296\n")), ByteCount::mib(128));
-        assert_eq!(cache_size(gib(1), None), ByteCount::mib(64));
-        assert_eq!(cache_size(gib(900), None), ByteCount::mib(1024));
+        assert_eq!(budget(gib(16) + 4_096, None), ByteCount::gib(4));
+        assert_eq!(budget(gib(16), Some("max\n")), ByteCount::gib(4));
+        assert_eq!(budget(gib(16), Some("536870912\n")), ByteCount::mib(256));
+        assert_eq!(budget(gib(3), None), ByteCount::gib(1));
+        assert_eq!(budget(gib(256), None), ByteCount::gib(64));
     }
 }

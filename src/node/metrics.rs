@@ -16,6 +16,7 @@ use quorate_store::{DiskSpace, MetaStats, SegmentStats};
 use quorate_topology::TransferProgress;
 
 use super::admin::health::availability::{NodeAbility, QuorumAvailability};
+use super::config::ExtendedConfig;
 use super::quorum::ability;
 
 static MEMORY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
@@ -23,6 +24,14 @@ static MEMORY: LazyLock<IntGaugeVec> = LazyLock::new(|| {
         "quorate_memory_bytes",
         "Memory usage in bytes. The kind label is allocated or resident (reported by the \
          allocator), or memtables or block_cache (used by RocksDB in addition).",
+        &["kind"],
+    )
+});
+static MEMORY_LIMITS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+    gauges(
+        "quorate_memory_limit_bytes",
+        "Memory limits in bytes. The kind label is budget, or one of its shares: block_cache, \
+         memtables, read_cache or bodies.",
         &["kind"],
     )
 });
@@ -174,6 +183,19 @@ pub(super) fn update_quorums(
 
 fn set(gauge: &IntGauge, value: u64) {
     gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
+}
+
+/// Sets the gauges for the memory budget and its shares.
+pub(super) fn update_memory_limits(ExtendedConfig { config, extensions }: &ExtendedConfig) {
+    for (kind, limit) in [
+        ("budget", extensions.limits.memory),
+        ("block_cache", config.store.block_cache),
+        ("memtables", Some(config.store.write_buffers)),
+        ("read_cache", extensions.limits.read_cache),
+        ("bodies", Some(config.limits.body_bytes)),
+    ] {
+        set(&MEMORY_LIMITS.with_label_values(&[kind]), limit.map_or(0, |limit| limit.0));
+    }
 }
 
 fn update_memory(meta: &MetaStats) {

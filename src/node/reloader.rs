@@ -17,7 +17,6 @@ use quorate_base::env::{log, metrics};
 use quorate_base::types::with_causes;
 
 use super::config::ExtendedConfig;
-use super::memory::default_block_cache;
 
 /// The keys that the subscribers apply.
 const RELOADABLE: [&str; 7] = [
@@ -71,7 +70,7 @@ impl Reloader {
     ) -> Arc<Self> {
         RELOAD_FAILED.set(0);
         PENDING_RESTART.set(0);
-        let initial = with_cache_sizes(initial);
+        let initial = initial.with_memory_shares();
         let state = State { latest: initial.clone(), has_failed: false, subscribers: Vec::new() };
         Arc::new(Self { initial, loader: Mutex::new(Box::new(loader)), state: Mutex::new(state) })
     }
@@ -121,7 +120,7 @@ impl Reloader {
         }
         self.state.lock().has_failed = loaded.is_err();
         RELOAD_FAILED.set(loaded.is_err().into());
-        loaded.map(with_cache_sizes)
+        loaded.map(ExtendedConfig::with_memory_shares)
     }
 
     fn needs_restart(&self, loaded: &ExtendedConfig) -> Vec<String> {
@@ -149,11 +148,4 @@ impl Reloader {
 /// Returns whether a reload applies a change of `key`.
 pub(crate) fn is_reloadable(key: &str) -> bool {
     RELOADABLE.contains(&key)
-}
-
-/// Fills in the defaults that depend on the machine's memory.
-fn with_cache_sizes(mut loaded: ExtendedConfig) -> ExtendedConfig {
-    loaded.config.store.block_cache.get_or_insert_with(default_block_cache);
-    loaded.extensions.limits.read_cache.get_or_insert_with(default_block_cache);
-    loaded
 }

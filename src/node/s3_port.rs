@@ -22,7 +22,10 @@ use super::config::{Config, Extensions};
 use super::placements::SiteFrontends;
 use super::sizes::max_concurrent_bodies;
 use super::start::Node;
-use quorate_base::types::boxed_future;
+use quorate_base::types::{ByteCount, boxed_future};
+
+/// The size of the read cache of a simulated node, which has no memory budget.
+const READ_CACHE: ByteCount = ByteCount::mib(64);
 
 /// The frontends that share the S3 port.
 pub(super) struct S3Port {
@@ -46,9 +49,7 @@ impl S3Port {
         health: Arc<dyn Health>,
         federation: Arc<Federation>,
     ) -> Self {
-        let read_cache =
-            extensions.limits.read_cache.unwrap_or_else(super::memory::default_block_cache);
-        node.blobs.reader().set_cache_size(read_cache);
+        node.blobs.reader().set_cache_size(extensions.limits.read_cache.unwrap_or(READ_CACHE));
         if extensions.s3.private_buckets {
             node.registry().create_private_buckets();
         }

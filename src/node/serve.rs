@@ -50,7 +50,6 @@ use super::drain::Drain;
 use super::layout_overrides::warn_about_overrides;
 use super::listeners::{HttpListeners, http_limits};
 use super::media::MediaSettings;
-use super::memory::default_block_cache;
 use super::peer_readiness::PeerReadiness;
 use super::preflight::check_ports_and_directory;
 use super::provisioning::ProvisioningTask;
@@ -118,12 +117,13 @@ pub async fn serve(options: ServeOptions) -> anyhow::Result<()> {
 }
 
 /// Runs a node like [`serve`], and also applies `extras`.
-pub async fn serve_with(mut options: ServeOptions, extras: ServeExtras) -> anyhow::Result<()> {
+pub async fn serve_with(mut options: ServeOptions, mut extras: ServeExtras) -> anyhow::Result<()> {
     options.config.check_with(&extras.extensions)?;
-    let reloader = extras.reloader.clone().unwrap_or_else(|| {
-        let (config, extensions) = (options.config.clone(), extras.extensions.clone());
-        Reloader::fixed(ExtendedConfig { config, extensions })
-    });
+    let sized = ExtendedConfig { config: options.config, extensions: extras.extensions }
+        .with_memory_shares();
+    super::metrics::update_memory_limits(&sized);
+    let reloader = extras.reloader.clone().unwrap_or_else(|| Reloader::fixed(sized.clone()));
+    (options.config, extras.extensions) = (sized.config, sized.extensions);
     extras.extensions.node.add_fast_disks(&mut options.config.node)?;
     // Install the handlers first, so that these signals no longer kill the process. Without a
     // handler, PID 1 of a container would ignore them.
@@ -184,7 +184,7 @@ impl RunningNode {
 
         let admin_port = open_admin_port(&reloader.initial, &environment).await?;
         let former = find_former_member(&config, &secrets, &environment, empty).await?;
-        let node_environment = open_storage(&config, environment).await?;
+        let node_environment = open_storage(&config, &extras.extensions, environment).await?;
         // This process now holds the lock on the data directory.
         generated.map_or(Ok(()), |generated| generated.keep(&config.node.data_dir))?;
         if let Some(member) = former {
@@ -324,13 +324,18 @@ fn bulk_connection_limit(config: &Config) -> usize {
 
 async fn open_storage(
     config: &Config,
+    extensions: &Extensions,
     environment: ProcessEnvironment,
 ) -> anyhow::Result<NodeEnvironment> {
     let ProcessEnvironment { clock, entropy, tasks } = environment;
     let directory = config.node.data_dir.clone();
+    let (defaults, buffers_max) = (MetaOptions::default(), config.store.write_buffers);
     let options = MetaOptions {
-        block_cache: config.store.block_cache.unwrap_or_else(default_block_cache),
-        write_buffers: config.store.write_buffers,
+        block_cache: config.store.block_cache.unwrap_or(defaults.block_cache),
+        write_buffers: match extensions.unset.write_buffers {
+            true => buffers_max.min(defaults.write_buffers),
+            false => buffers_max,
+        },
     };
     let inline =
         if config.store.blob_files { InlineStorage::BlobFiles } else { InlineStorage::Tables };
@@ -342,7 +347,7 @@ async fn open_storage(
         let write_buffers = sizes::write_buffers(options.write_buffers, disk.space()?.total);
         let options = MetaOptions { write_buffers, ..options };
         let meta = RocksMeta::open_with(&directory.join("meta"), options, inline)?;
-        Ok((disk, segments, meta))
+        Ok((disk, segments, meta.growing_to(buffers_max)))
     });
     let (disk, segments, meta) = opened.await.context("the node is stopping")??;
     Ok(NodeEnvironment {
@@ -368,7 +373,10 @@ async fn join_gossip(
         reject_clone(config, secrets, stored_state, previous).await?;
     }
     let identity = secrets.identity(stored_state.identity.node)?;
-    let limits = QuicLimits { pipes: bulk_connection_limit(config), ..QuicLimits::default() };
+    let mut limits = QuicLimits { pipes: bulk_connection_limit(config), ..QuicLimits::default() };
+    // A peer with the same request limit must not be rejected in the middle of an operation.
+    limits.calls_per_peer =
+        limits.calls_per_peer.max(http_limits(config).requests_max.saturating_mul(2));
     let transport = QuicTransport::bind(
         QuicConfig { listen: config.peer.listen, identity, limits },
         Arc::clone(&node_environment.clock),

@@ -7,7 +7,7 @@
 //! freed. A segment is therefore limited to 1/64 of the disk, and the write buffers to 1/32. The
 //! headroom is then less than 10% of any disk of at least 128 MiB:
 //!
-//! | disk | segment | write buffers | headroom |
+//! | disk | segment | initial write buffers | headroom |
 //! |---|---|---|---|
 //! | 256 MiB | 4 MiB | 8 MiB | 24 MiB |
 //! | 1 GiB | 16 MiB | 32 MiB | 96 MiB |
@@ -16,6 +16,7 @@
 
 use super::config::Config;
 use quorate_base::types::ByteCount;
+use quorate_catalog::STREAMED_BODY_KIB;
 
 /// A segment is limited to `disk size / SEGMENT_DIVISOR`, but the limit is at least
 /// [`SEGMENT_MIN`].
@@ -32,7 +33,7 @@ pub(super) fn segment_size(configured: ByteCount, total: u64) -> ByteCount {
     fit_to_disk(configured, total / SEGMENT_DIVISOR, SEGMENT_MIN)
 }
 
-/// Returns the total size of the RocksDB write buffers for a disk of `total` bytes.
+/// Returns the initial size of the RocksDB write buffers for a disk of `total` bytes.
 pub(super) fn write_buffers(configured: ByteCount, total: u64) -> ByteCount {
     fit_to_disk(configured, total / BUFFERS_DIVISOR, BUFFERS_MIN)
 }
@@ -45,12 +46,9 @@ fn fit_to_disk(configured: ByteCount, limit: u64, minimum: ByteCount) -> ByteCou
     }
 }
 
-/// Returns the number of uploads that fit into `limits.body_bytes`.
+/// Returns the number of streamed uploads that fit into `limits.body_bytes`.
 pub(super) fn max_concurrent_bodies(config: &Config) -> usize {
-    /// Approximate upper bound on the memory of one upload: its queued chunks and read buffers.
-    const BYTES_PER_BODY: u64 = 2 << 20;
-    let bodies = (config.limits.body_bytes.0 / BYTES_PER_BODY).max(1);
-    usize::try_from(bodies).unwrap_or(usize::MAX)
+    (config.limits.body_bytes.as_usize() / (STREAMED_BODY_KIB << 10)).max(1)
 }
 
 #[cfg(test)]

@@ -33,7 +33,9 @@ use super::meta::{
 };
 use super::metrics::{CACHED_ROW_READS, CORRUPT_ROWS, UNCACHED_ROW_READS};
 use super::os_disk::retry_while_locked;
-use super::rocks_options::{InlineStorage, MetaOptions, database_options, family_options, recovery_buffer};
+use super::rocks_options::{
+    InlineStorage, MetaOptions, database_options, family_options, recovery_buffer,
+};
 use super::rocks_stats::{BLOB_BYTES, EngineStats, sum_property};
 use super::rocks_tuner::Tuner;
 use super::row_changes::{RowChange, net_changes};

@@ -95,7 +95,8 @@ pub(super) fn database_options(buffers: &WriteBufferManager, mode: DBRecoveryMod
     options.set_track_and_verify_wals_in_manifest(true);
     options.set_write_buffer_manager(buffers);
     options.set_max_background_jobs(background_jobs());
-    options.set_max_subcompactions(background_jobs().unsigned_abs().div_ceil(JOBS_PER_SUBCOMPACTION));
+    options
+        .set_max_subcompactions(background_jobs().unsigned_abs().div_ceil(JOBS_PER_SUBCOMPACTION));
     options.set_bytes_per_sync(WRITEBACK_BYTES);
     // This limits open SST files and blob files. The indexes of SST files are in the block cache.
     options.set_max_open_files(i32::try_from(table_files_max()).unwrap_or(i32::MAX));

@@ -18,7 +18,8 @@ def test_an_operator_reloads_and_compares_settings(
     first, second = new_cluster(2).nodes
     tab = request.getfixturevalue("new_tab")(first.admin_url).as_operator(first.cluster.token)
     tab.follow("Configuration")
-    expect(tab.row("Common settings", "limits.requests")).to_contain_text("512")
+    expect(tab.row("Common settings", "limits.connections")).to_contain_text("4096")
+    expect(tab.row("Common settings", "limits.memory")).to_contain_text("bytes")
 
     configure(second, "[limits]\nrequest = 77\n")
     tab.press("Reload")

@@ -256,7 +256,7 @@ def test_fifty_slow_connections_keep_nobody_else_from_being_served(target):
 def test_forms_that_are_half_sent_keep_nobody_else_from_being_served(target):
     head = b"POST /hostile HTTP/1.1\r\nhost: h\r\ncontent-length: 100\r\n"
     head += b"content-type: multipart/form-data; boundary=b\r\n\r\n"
-    # More than a node serves requests at once.
+    # Forms may take an eighth of the request slots, which is at most 512 by default.
     forms = [connect(target.s3_port) for _ in range(600)]
     try:
         for form in forms:

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import resource
 import shutil
 import socket
 import time
@@ -69,8 +70,50 @@ def test_small_objects_are_taken_while_larger_ones_have_all_memory_for_bodies(ne
             client.put_object(Bucket=bucket, Key="small", Body=bytes(64 << 10))
 
         upload = s3.create_multipart_upload(Bucket="crowd", Key="parts")["UploadId"]
-        with pytest.raises(ClientError, match=r"large uploads are in progress for this credential \(3\)"):
+        with pytest.raises(ClientError, match=r"KiB of uploads are in progress for this credential \(6144\)"):
             s3.upload_part(Bucket="crowd", Key="parts", UploadId=upload, PartNumber=1, Body=b"small")
+
+
+def test_the_budget_sizes_the_keys_that_are_not_set(new_cluster):
+    (node,) = new_cluster(1, more_config='[limits]\nmemory = "512MiB"\nread_cache = "1MiB"\n').nodes
+    assert node.metric("quorate_memory_limit_bytes") == (512 + 128 + 64 + 1 + 128) * MIB
+    assert "64 MiB" in node.cli("config", "show", "store.write_buffers").stdout
+    node.stop()
+    assert "limits.body_bytes = 128 MiB" in node.cli("config", "check", str(node.config)).stdout
+
+    node.config.write_text(node.config.read_text().replace("512MiB", "512"))
+    assert "limits.memory: 512 B is below" in node.cli("config", "check", str(node.config), check=False).stderr
+
+
+def test_two_thousand_slow_uploads_succeed_in_bounded_memory(new_cluster):
+    count, body = 2_000, os.urandom(70_000)
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    node = new_cluster(3, more_config='[limits]\nmemory = "3GiB"\n').nodes[0]
+    s3 = node.s3()
+    s3.create_bucket(Bucket="slow")
+    before, peers = node.rss_bytes(), []
+
+    with contextlib.ExitStack() as stack, Watch([node]) as watch:
+        urls = [s3.generate_presigned_url("put_object", {"Bucket": "slow", "Key": str(it)}) for it in range(count)]
+        for url in map(urllib.parse.urlsplit, urls):
+            head = f"PUT {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\nContent-Length: {len(body)}\r\n"
+            peer = stack.enter_context(socket.create_connection((url.hostname, url.port), timeout=60))
+            peer.sendall(f"{head}Expect: 100-continue\r\n\r\n".encode())
+            assert b" 100 " in peer.recv(100), f"upload {len(peers)} was rejected"
+            peers.append(peer)
+        # The node holds all bodies at once, and then they all end together.
+        for piece in (body[:30_000], body[30_000:-1], body[-1:]):
+            for peer in peers:
+                peer.sendall(piece)
+        failures = [it for it in (peer.recv(2_000) for peer in peers) if not it.startswith(b"HTTP/1.1 200")]
+
+    each = (watch.most[0] - before) // count
+    print(f"most resident: {watch}, {each} bytes for each upload")
+    assert not failures, (len(failures), failures[0])
+    assert each < 4 * len(body)
+    for number in range(0, count, 100):
+        assert s3.get_object(Bucket="slow", Key=str(number))["Body"].read() == body
 
 
 @pytest.mark.heavy

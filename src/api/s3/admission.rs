@@ -47,7 +47,10 @@ impl Admission {
             // The listener limits the total number of requests, and the catalog limits the total
             // memory of bodies.
             uploads: pool(requests_max, usize::MAX),
-            body_kib: PermitPool::new(share_of_one_caller(bodies_max).saturating_mul(STREAMED_BODY_KIB), usize::MAX),
+            body_kib: PermitPool::new(
+                share_of_one_caller(bodies_max).saturating_mul(STREAMED_BODY_KIB),
+                usize::MAX,
+            ),
             listeners: pool(LISTENERS_MAX, LISTENERS_MAX),
             document_bytes: pool(DOCUMENTS_BYTES_MAX, DOCUMENTS_BYTES_MAX),
         };
@@ -81,11 +84,7 @@ impl Admission {
     ///
     /// # Errors
     /// Returns `SlowDown` if the caller has too many uploads in progress.
-    pub(crate) fn admit_body(
-        &self,
-        caller: &Caller,
-        kib: usize,
-    ) -> Result<BodyPermit, S3Error> {
+    pub(crate) fn admit_body(&self, caller: &Caller, kib: usize) -> Result<BodyPermit, S3Error> {
         let memory = (kib > 0)
             .then(|| acquire(&self.body_kib, caller, kib, "KiB of uploads"))
             .transpose()?;
@@ -194,8 +193,9 @@ mod tests {
     #[test]
     fn one_credential_cannot_use_every_body_slot() {
         let admission = Admission::new(8, 4);
-        let mut slow: Vec<_> =
-            (0..3).map(|_| admission.admit_body(&caller("slow"), STREAMED_BODY_KIB).unwrap()).collect();
+        let mut slow: Vec<_> = (0..3)
+            .map(|_| admission.admit_body(&caller("slow"), STREAMED_BODY_KIB).unwrap())
+            .collect();
 
         assert!(admission.admit_body(&caller("slow"), STREAMED_BODY_KIB).is_err());
         assert!(

@@ -140,8 +140,7 @@ impl Catalog {
         encryption: Option<Box<Encryption>>,
         small_bodies: SmallBodies,
     ) -> Result<StoredBody, CatalogError> {
-        let _body_permit =
-            self.bodies.try_acquire_for(body.length())?;
+        let _body_permit = self.bodies.try_acquire_for(body.length())?;
         let attached_max = self.limits.attached_max.as_usize();
         let declared_length =
             body.length().and_then(|length| usize::try_from(length).ok()).unwrap_or(0);

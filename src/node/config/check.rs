@@ -8,6 +8,7 @@ use quorate_base::types::ByteCount;
 use quorate_cluster::membership::MEMBERS_MAX;
 
 use super::admin::AdminExtensions;
+use super::budget::BUDGET_MIN;
 use super::extensions::Extensions;
 use super::load::ConfigError;
 use super::sections::Config;
@@ -60,6 +61,9 @@ impl Config {
         self.check_read_only_token(&extensions.admin, &mut faults);
         self.check_cluster_numbers(&mut faults);
         self.check_numeric_limits(&mut faults);
+        if let Some(memory) = extensions.limits.memory.filter(|memory| *memory < BUDGET_MIN) {
+            faults.add("limits.memory", format!("{memory} is below the minimum of {BUDGET_MIN}"));
+        }
         faults.0.extend(self.oidc.faults());
         faults.0.extend(self.ldap.faults());
         faults.0.extend(self.packing.faults());

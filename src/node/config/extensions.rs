@@ -20,6 +20,7 @@ use quorate_catalog::ClassMedia;
 use quorate_topology::DEFAULT_REBUILD_AFTER;
 
 use super::admin::AdminExtensions;
+use super::budget::UnsetKeys;
 use super::normalized::{address, bytes, file};
 use super::oidc::OidcExtensions;
 use super::sections::Config;
@@ -54,6 +55,9 @@ pub struct Extensions {
     pub limits: LimitsExtensions,
     /// Further keys of the `[repair]` section.
     pub repair: RepairExtensions,
+    /// The keys of [`Config`] that follow the memory budget.
+    #[serde(skip)]
+    pub(crate) unset: UnsetKeys,
 }
 
 /// Further keys of the `[s3]` section.
@@ -74,7 +78,9 @@ pub struct S3Extensions {
 #[serde(default)]
 #[non_exhaustive]
 pub struct LimitsExtensions {
-    /// Size of the cache for popular objects. If it is not set, it depends on the available memory.
+    /// The memory budget. If it is not set, it depends on the available memory.
+    pub memory: Option<ByteCount>,
+    /// Size of the cache for popular objects. If it is not set, it is a share of the budget.
     pub read_cache: Option<ByteCount>,
 }
 
@@ -146,6 +152,7 @@ impl Extensions {
             ("admin.read_only_token_file", file(self.admin.read_only_token_file.as_ref())),
             ("oidc.console_userinfo", self.oidc.console_userinfo.as_str().to_owned()),
             ("repair.rebuild_after", duration::format_duration(self.repair.rebuild_after)),
+            ("limits.memory", self.limits.memory.map(bytes).unwrap_or_default()),
             ("limits.read_cache", self.limits.read_cache.map(bytes).unwrap_or_default()),
         ]
     }

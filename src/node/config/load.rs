@@ -10,6 +10,7 @@ use toml::{Table, Value};
 
 use quorate_base::types::{TextDecodeError, decode_text, trim_value};
 
+use super::budget::UnsetKeys;
 use super::check::Fault;
 use super::extensions::{ExtendedConfig, Extensions};
 use super::keys::{extension_keys, keys_of, nearest, sections};
@@ -121,7 +122,9 @@ impl ExtendedConfig {
             }
         }
         let config = Config::deserialize(Value::Table(remaining))?;
-        Ok(Self { config, extensions: Extensions::deserialize(Value::Table(table))? })
+        let unset = UnsetKeys::of(&table);
+        let extensions = Extensions { unset, ..Extensions::deserialize(Value::Table(table))? };
+        Ok(Self { config, extensions })
     }
 
     /// Returns only the [`Config`], or an error if that would discard a setting.

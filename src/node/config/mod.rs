@@ -11,6 +11,7 @@
 
 mod admin;
 mod audit;
+mod budget;
 mod check;
 mod classes;
 mod comparison;
