@@ -21,6 +21,7 @@ MUTATIONS_ARGS ?=
 ONLY ?=
 BENCH_ARGS ?= mixed --bucket bench --duration 10s
 KV_ARGS ?=
+SUSTAINED_ARGS ?=
 METADATA_ARGS ?=
 PLACEMENT_ARGS ?=
 ARCHITECTURES ?=
@@ -41,7 +42,7 @@ CLUSTER := scripts/local-cluster.sh
 	cluster cluster-stop cluster-clean cluster-status node-new node-stop node-kill node-start \
 	sites sites-stop sites-clean site-kill site-start \
 	bench benchmarks benchmark-ageing benchmark-kept benchmark-outage benchmark-repair benchmark-scale benchmark-strain \
-	benchmark-events benchmark-kv benchmark-large-node benchmark-metadata benchmark-placement benchmark-report benchmark-tenants \
+	benchmark-events benchmark-kv benchmark-large-node benchmark-metadata benchmark-placement benchmark-report benchmark-sustained benchmark-tenants \
 	e2e soak upgrade-test install-test simulation simulation-fixed mutations fuzz fuzz-guided \
 	fault-deps jepsen jepsen-slice package image-test
 
@@ -149,11 +150,17 @@ bench: ## Benchmark the local cluster (BENCH_ARGS="put --bucket bench --size 1Mi
 benchmarks: release fault-deps ## Compare Quorate with MinIO, SeaweedFS and Garage, if their binaries are on PATH
 	benchmarks/benchmarks.py
 
+MEASURED = $(or $(PROGRAM),$(RELEASE)/release/quorate)
+MEASURED_BUILD = $${BUILT_FROM:-$(or $(PROGRAM),commit $$(git rev-parse --short HEAD) built with make release)}
+
 benchmark-report: $(if $(PROGRAM),,release) fault-deps ## Measure all figures of docs/benchmarks.md and update that page (PROGRAM=FILE BUILT_FROM=TEXT measures that binary)
 	tests/e2e/install.sh base
 	"$${XDG_CACHE_HOME:-$$HOME/.cache}/quorate/e2e-venv/bin/python" benchmarks/report.py \
-		--program "$(or $(PROGRAM),$(RELEASE)/release/quorate)" \
-		--build "$${BUILT_FROM:-$(or $(PROGRAM),commit $$(git rev-parse --short HEAD) built with make release)}"
+		--program "$(MEASURED)" --build "$(MEASURED_BUILD)"
+	benchmarks/sustained.py --program "$(MEASURED)" --publish "$(MEASURED_BUILD)" $(SUSTAINED_ARGS)
+
+benchmark-sustained: $(if $(PROGRAM),,release) fault-deps ## Run only the sustained workload (SUSTAINED_ARGS="--contenders Quorate --seconds 1800")
+	benchmarks/sustained.py --program "$(MEASURED)" $(SUSTAINED_ARGS)
 
 benchmark-ageing: release fault-deps ## Compare a new store with one that holds ten million objects after an hour of overwrites
 	benchmarks/ageing-benchmark.py

@@ -8,6 +8,7 @@ import dataclasses
 import os
 import re
 import shutil
+import ssl
 import subprocess
 import sys
 import tempfile
@@ -35,6 +36,7 @@ class Running:
     pids: list[int]
     key_id: str = KEY_ID
     secret: str = SECRET
+    directory: Path = ROOT / ".local"
 
 
 def output(*command, **options):
@@ -58,10 +60,10 @@ def until(what, is_so):
         time.sleep(0.2)
 
 
-def status_of(url):
+def status_of(url, *handlers):
     """The status that `url` answers with, asked without a proxy; 0 if it does not answer."""
     try:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=2) as answer:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({}), *handlers).open(url, timeout=2) as answer:
             return answer.status
     except urllib.error.HTTPError as error:
         return error.code
@@ -114,23 +116,37 @@ def quorate(program, nodes=3, configuration="", of_peer=""):
         output(CLUSTER, "clean", env=environment)
 
 
+def certify_minio(run):
+    """Creates a certificate that all MinIO nodes use and trust, and returns a URL handler that trusts it too."""
+    directory = run.made(".minio/certs")
+    certificate = directory / "public.crt"
+    output(
+        "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+        "-subj", "/CN=minio", "-addext", f"subjectAltName=IP:{OWN_ADDRESS}",
+        "-keyout", directory / "private.key", "-out", certificate,
+    )
+    shutil.copy(certificate, run.made(".minio/certs/CAs"))
+    return urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=certificate))
+
+
 @contextlib.contextmanager
-def minio():
+def minio(scheme="http", **settings):
     """Four nodes with one drive each: two fragments of data and two of parity."""
     with Processes() as run:
-        endpoints = [f"http://{OWN_ADDRESS}:{9700 + node}" for node in range(4)]
+        trust = [certify_minio(run)] if scheme == "https" else []
+        endpoints = [f"{scheme}://{OWN_ADDRESS}:{9700 + node}" for node in range(4)]
         drives = [f"{endpoint}{run.made(f'drive-{node}')}" for node, endpoint in enumerate(endpoints)]
         for endpoint in endpoints:
             # Without MINIO_CI_CD it refuses drives on the disk of the system.
             run.start(
-                "minio", "server", "--quiet", "--address", endpoint.removeprefix("http://"), *drives,
+                "minio", "server", "--quiet", "--address", endpoint.removeprefix(f"{scheme}://"), *drives,
                 MINIO_ROOT_USER=KEY_ID, MINIO_ROOT_PASSWORD=SECRET[:40],
-                MINIO_CI_CD="1", MINIO_BROWSER="off", MINIO_UPDATE="off",
+                MINIO_CI_CD="1", MINIO_BROWSER="off", MINIO_UPDATE="off", MINIO_CALLHOME_ENABLE="off", **settings,
             )
         for endpoint in endpoints:
-            until("MinIO is not healthy", lambda: status_of(f"{endpoint}/minio/health/cluster") == 200)
+            until("MinIO is not healthy", lambda: status_of(f"{endpoint}/minio/health/cluster", *trust) == 200)
         version = re.search(r"\d{4}-\d\d-\d\d", output("minio", "--version"))
-        yield Running(version[0] if version else "", endpoints, run.pids, secret=SECRET[:40])
+        yield Running(version[0] if version else "", endpoints, run.pids, secret=SECRET[:40], directory=run.folder)
 
 
 @contextlib.contextmanager
@@ -140,7 +156,7 @@ def seaweedfs():
         here, master = "-ip=127.0.0.1", "127.0.0.1:9710"
         run.start(
             "weed", "master", here, "-port=9710", f"-mdir={run.made('master')}", "-peers=none",
-            "-defaultReplication=002", "-volumeSizeLimitMB=4096",
+            "-defaultReplication=002", "-volumeSizeLimitMB=4096", "-telemetry=false",
         )
         for node in range(3):
             folder = run.made(f"volume-{node}")
@@ -151,7 +167,7 @@ def seaweedfs():
         )
         until("SeaweedFS does not answer", lambda: status_of("http://127.0.0.1:9716/") != 0)
         until("SeaweedFS has no volume", lambda: status_of(f"http://{master}/dir/assign") == 200)
-        yield Running(output("weed", "version").split()[2], ["http://127.0.0.1:9716"], run.pids)
+        yield Running(output("weed", "version").split()[2], ["http://127.0.0.1:9716"], run.pids, directory=run.folder)
 
 
 GARAGE_CONFIGURATION = """
@@ -169,13 +185,13 @@ api_bind_addr = "127.0.0.1:{s3_port}"
 
 
 @contextlib.contextmanager
-def garage():
+def garage(settings=""):
     """Three nodes and three copies, which it does not sync unless it is told to."""
     with Processes() as run:
         files = [run.made(f"node-{node}") / "garage.toml" for node in range(3)]
         for node, file in enumerate(files):
             ports = {"rpc_port": 9720 + node, "s3_port": 9725 + node}
-            file.write_text(GARAGE_CONFIGURATION.format(folder=file.parent, secret=SECRET, **ports))
+            file.write_text(settings + GARAGE_CONFIGURATION.format(folder=file.parent, secret=SECRET, **ports))
             # It logs every request unless it is told not to.
             run.start("garage", "-c", file, "server", RUST_LOG="warn")
         endpoints = [f"http://127.0.0.1:{9725 + node}" for node in range(3)]
@@ -194,7 +210,7 @@ def garage():
         tell("key", "import", "--yes", KEY_ID, SECRET)
         tell("key", "allow", "--create-bucket", KEY_ID)
         version = re.search(r"\d+\.\d+\.\d+", output("garage", "--version"))
-        yield Running(version[0] if version else "", endpoints, run.pids)
+        yield Running(version[0] if version else "", endpoints, run.pids, directory=run.folder)
 
 
 def installed():

@@ -48,9 +48,10 @@ def build_generator() -> Path:
 
 
 @contextlib.contextmanager
-def etcd(binary: Path) -> Iterator[contenders.Running]:
+def etcd(binary: Path, peer_scheme: str = "http") -> Iterator[contenders.Running]:
     """Runs three members with default settings, which sync each write on a majority."""
-    clients, peers = ([f"http://127.0.0.1:{first + member}" for member in range(3)] for first in (9740, 9750))
+    clients = [f"http://127.0.0.1:{9740 + member}" for member in range(3)]
+    peers = [f"{peer_scheme}://127.0.0.1:{9750 + member}" for member in range(3)]
     members = ",".join(f"m{member}={url}" for member, url in enumerate(peers))
     with contenders.Processes() as run:
         for member, (client, peer) in enumerate(zip(clients, peers, strict=True)):
@@ -62,6 +63,7 @@ def etcd(binary: Path) -> Iterator[contenders.Running]:
                 f"--advertise-client-urls={client}",
                 f"--listen-peer-urls={peer}",
                 f"--initial-advertise-peer-urls={peer}",
+                *(["--peer-auto-tls"] if peer_scheme == "https" else []),
             )
         checks = [f"{client}/health" for client in clients]
         contenders.until("etcd is not healthy", lambda: all(contenders.status_of(it) == 200 for it in checks))

@@ -1,17 +1,15 @@
 #!/usr/bin/env python3
 """Measures one build beside MinIO, SeaweedFS, Garage and etcd, and writes the results into docs/benchmarks.md.
 
-The script installs the other stores from conda-forge, and runs everything in a network namespace. It needs Go and
-boto3. The manual page describes the method.
+The script installs the other stores from conda-forge unless they are on PATH, and runs everything in a network
+namespace. It needs Go, OpenSSL and boto3. The manual page describes the method. sustained.py adds the sustained load.
 """
 
 import argparse
 import contextlib
+import dataclasses
 import functools
-import json
-import os
-import re
-import subprocess
+import shutil
 import sys
 import time
 from collections.abc import Callable
@@ -21,19 +19,18 @@ import chart
 import contenders
 import events
 import kv
+import pages
+import rivals
 from s3_comparison import SMALL_STAGES, WORKLOADS, Result, Store, large_objects
 from tenants import Node
 
-PAGE = contenders.ROOT / "docs/benchmarks.md"
 CHART = contenders.ROOT / "docs/images/benchmarks.svg"
-START, END = "<!-- benchmarks/report.py writes from here. -->", "<!-- benchmarks/report.py writes up to here. -->"
-# The names in tests/e2e/install.sh, and the directories that it installs into.
-RIVALS = {"minio": "minio-server", "seaweedfs": "seaweedfs", "garage": "garage"}
 LOOPBACK_MTU = 65536
 WIDENING_SECONDS_MAX = 600
 CODED_NODES = 4
 # Quorate's own cache of popular objects would survive an eviction of the page cache.
 NO_READ_CACHE = '[limits]\nread_cache = "0B"\n'
+CODED = NO_READ_CACHE + '[classes]\nSTANDARD = "2+2"'
 
 # The results by workload and store.
 Results = dict[str, dict[str, Result]]
@@ -42,12 +39,6 @@ Results = dict[str, dict[str, Result]]
 def collect(results: Results, name: str, store: Store) -> None:
     for workload, result in store.results.items():
         results.setdefault(workload, {})[name] = result
-
-
-def packaged_version(package: str) -> str:
-    """Returns the version of a conda package, because the binary of Garage reports only a commit."""
-    record = next((kv.CACHE / "e2e-sdks" / package / "conda-meta").glob(f"{package}-[0-9]*.json"))
-    return str(json.loads(record.read_text())["version"])
 
 
 def wait_until_widened(node: Node) -> None:
@@ -71,10 +62,10 @@ def compare_s3(program: Path, seconds: int, versions: dict[str, str]) -> Results
                 print(f"{name}: {stage.__name__}", file=sys.stderr)
                 stage(store)
                 collect(results, name, store)
-                versions[name] = store.running.version or packaged_version(RIVALS[name.lower()])
+                versions[name] = store.running.version or rivals.packaged_version(name)
     # Only one store holds large objects at a time, which limits the disk space.
     replicated = functools.partial(contenders.quorate, program, 3, NO_READ_CACHE)
-    coded = functools.partial(contenders.quorate, program, CODED_NODES, NO_READ_CACHE + '[classes]\nSTANDARD = "2+2"')
+    coded = functools.partial(contenders.quorate, program, CODED_NODES, CODED)
     for name, start in {"Quorate": replicated, "Quorate 2+2": coded, **contenders.installed()}.items():
         print(f"{name}: large_objects", file=sys.stderr)
         with start() as running:
@@ -86,15 +77,36 @@ def compare_s3(program: Path, seconds: int, versions: dict[str, str]) -> Results
     return dict(sorted(results.items(), key=lambda item: WORKLOADS.index(item[0])))
 
 
-def compare_kv(program: Path, seconds: int, versions: dict[str, str]) -> Results:
+def compare_s3_with_tls(program: Path, seconds: int, versions: dict[str, str]) -> Results:
+    """MinIO serves peers and clients on one port, so the clients of both stores use TLS too."""
+    results: Results = {}
+    with contenders.quorate(program, CODED_NODES, CODED) as own, contenders.minio("https") as minio:
+        own = dataclasses.replace(own, endpoints=[f"https://127.0.0.1:{9003 + 10 * it}" for it in range(CODED_NODES)])
+        stores = {"Quorate": Store(program, own, seconds), "MinIO": Store(program, minio, seconds)}
+        wait_until_widened(Node(program, own))
+        for stage in [*SMALL_STAGES, large_objects]:
+            for name, store in stores.items():
+                print(f"{name} with TLS: {stage.__name__}", file=sys.stderr)
+                stage(store)
+                collect(results, name, store)
+                versions[name] = store.running.version
+    return dict(sorted(results.items(), key=lambda item: WORKLOADS.index(item[0])))
+
+
+def etcd_binary() -> Path:
+    return Path(shutil.which("etcd") or kv.install_etcd())
+
+
+def compare_kv(program: Path, seconds: int, versions: dict[str, str], peer_scheme: str) -> Results:
     load = argparse.Namespace(seconds=seconds, concurrency=32, keys=10_000, size=1024)
     generator = kv.build_generator()
     results: Results = {}
-    stores = [("Quorate", kv.quorate, program), ("etcd", kv.etcd, kv.install_etcd())]
+    etcd = functools.partial(kv.etcd, etcd_binary(), peer_scheme)
+    stores = [("Quorate", functools.partial(kv.quorate, program)), ("etcd", etcd)]
     # The mirrored order cancels a steady change in the machine's speed.
-    for name, start, binary in [*stores, *reversed(stores)]:
+    for name, start in [*stores, *reversed(stores)]:
         print(f"{name}: key-value requests", file=sys.stderr)
-        with start(binary) as running:
+        with start() as running:
             measured, versions[name] = kv.measure(generator, name.lower(), running, load), running.version
         for operation, title in kv.OPERATIONS.items():
             figures = measured[operation]
@@ -131,33 +143,10 @@ def section(title: str, results: Results) -> list[str]:
     ]
 
 
-def hardware() -> str:
-    model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
-    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
-    return f"{os.cpu_count()} cores ({model[1] if model else os.uname().machine}) and {memory:.0f} GiB of memory"
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--program", type=Path, default=contenders.BUILT, help="path of the quorate binary")
-    parser.add_argument("--build", required=True, help="the commit and the build command of that binary")
-    parser.add_argument("--seconds", type=int, default=10, help="minimum duration of each workload (default: 10)")
-    options = parser.parse_args()
-    program, seconds = options.program.resolve(), options.seconds
-    # The namespace cannot reach any registry.
-    subprocess.run([contenders.ROOT / "tests/e2e/install.sh", *RIVALS], check=True)
-    kv.install_etcd()
-    kv.build_generator()
-    contenders.enter_own_network(LOOPBACK_MTU)
-    os.environ["PATH"] += "".join(f":{kv.CACHE}/e2e-sdks/{it}/bin" for it in RIVALS.values())
-
-    versions: dict[str, str] = {}
-    objects, values = compare_s3(program, seconds, versions), compare_kv(program, seconds, versions)
+def short_runs(program: Path, seconds: int, versions: dict[str, str]) -> list[str]:
+    objects, values = compare_s3(program, seconds, versions), compare_kv(program, seconds, versions, "http")
     panels = {**objects, **{f"{title} (key-value)": it for title, it in values.items()}}
     paragraphs = [
-        f"- **Build:** {options.build}.\n- **Hardware:** {hardware()}.\n"
-        f"- **Stores:** {', '.join(map(' '.join, versions.items()))}.\n"
-        f"- **Duration:** at least {seconds} s for each figure.",
         "![Server CPU time per request, by workload and store](images/benchmarks.svg)",
         *section("S3 API", objects),
         *section("Key-value API", values),
@@ -165,9 +154,36 @@ def main() -> None:
         events.compare(program, rounds=3, seconds=seconds),
     ]
     CHART.write_text(chart.draw({title: {name: it.cost() for name, it in of.items()} for title, of in panels.items()}))
-    page = PAGE.read_text()
-    PAGE.write_text("\n\n".join([page.partition(START)[0] + START, *paragraphs, END + page.partition(END)[2]]))
-    print("\n\n".join(paragraphs))
+    return paragraphs
+
+
+def encrypted_runs(program: Path, seconds: int, versions: dict[str, str]) -> list[str]:
+    return [
+        *section("MinIO with TLS", compare_s3_with_tls(program, seconds, versions)),
+        *section("etcd with TLS between its members", compare_kv(program, seconds, versions, "https")),
+    ]
+
+
+def main() -> None:
+    parts = {"short": short_runs, "encrypted": encrypted_runs}
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--program", type=Path, default=contenders.BUILT, help="path of the quorate binary")
+    parser.add_argument("--build", required=True, help="the commit and the build command of that binary")
+    parser.add_argument("--seconds", type=int, default=10, help="minimum duration of each workload (default: 10)")
+    parser.add_argument("--only", choices=parts, help="measure and update only this section of the page")
+    options = parser.parse_args()
+    # The namespace cannot reach any registry.
+    rivals.install(rivals.RIVALS)
+    etcd_binary()
+    kv.build_generator()
+    contenders.enter_own_network(LOOPBACK_MTU)
+
+    for name in [options.only] if options.only else parts:
+        versions: dict[str, str] = {}
+        paragraphs = parts[name](options.program.resolve(), options.seconds, versions)
+        duration = f"\n- **Duration:** at least {options.seconds} s for each figure."
+        pages.replace_section(pages.MANUAL, name, [pages.provenance(options.build, versions) + duration, *paragraphs])
+        print("\n\n".join(paragraphs))
 
 
 if __name__ == "__main__":

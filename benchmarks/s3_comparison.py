@@ -80,6 +80,8 @@ class Store:
         command = [str(self.client), "bench", *arguments.split(), "--bucket=bench", "--output=json"]
         command += [f"--duration={int((seconds or self.seconds) * 1000) + 1}ms", f"--concurrency={CLIENTS}"]
         command += [*(f"--endpoint={it}" for it in running.endpoints), "--pid", *map(str, running.pids)]
+        # The local servers have self-signed certificates.
+        command += ["--insecure"] if running.endpoints[0].startswith("https:") else []
         credentials = {"AWS_ACCESS_KEY_ID": running.key_id, "AWS_SECRET_ACCESS_KEY": running.secret}
         # Otherwise this run would wait for data that an earlier one left unsynced.
         os.sync()

@@ -1,0 +1,111 @@
+"""The stores of the sustained workload, with shortened grace periods and a view of their queued background work."""
+
+import contextlib
+import dataclasses
+import functools
+import os
+import re
+import shutil
+import urllib.request
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import contenders
+
+# The caches and segments are scaled down with the data. Earlier releases know all of these keys.
+QUORATE_CONFIGURATION = """
+[store]
+block_cache = "16MiB"
+write_buffers = "32MiB"
+segment_size = "32MiB"
+read_grace = "{grace}s"
+[repair]
+interval = "{grace}s"
+purge_lag = "{grace}s"
+[limits]
+read_cache = "16MiB"
+request_deadline = "{deadline}s"
+"""
+
+
+@dataclasses.dataclass
+class Cluster:
+    running: contenders.Running
+    disk_bytes: Callable[[], int]
+    # Returns the names of the queues that still hold work.
+    backlogs: Callable[[], set[str]] = set
+    # Starts the work whose interval has no setting. It is called once per grace period.
+    maintain: Callable[[], object] = lambda: None
+
+
+def allocated_bytes(root: Path) -> int:
+    total = 0
+    for directory, _, names in os.walk(root):
+        for name in names:
+            # A store can delete a file at any time.
+            with contextlib.suppress(FileNotFoundError):
+                total += Path(directory, name).stat().st_blocks * 512
+    return total
+
+
+def file_system_growth() -> Callable[[], int]:
+    """Measures a store with a file per object, because visiting those files would take CPU time from the store."""
+    os.sync()
+    before = shutil.disk_usage(contenders.ROOT).used
+    return lambda: max(0, shutil.disk_usage(contenders.ROOT).used - before)
+
+
+def backlogs_in(metrics: str) -> set[str]:
+    gauges = re.findall(r'^quorate_backlog_(?:size|age_seconds)\{backlog="(\w+)"\} (\S+)$', metrics, re.MULTILINE)
+    return {name for name, value in gauges if float(value) > 0}
+
+
+@contextlib.contextmanager
+def quorate(program: Path, grace: int) -> Iterator[Cluster]:
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+    def backlogs_of(node: int) -> set[str]:
+        with opener.open(f"http://127.0.0.1:{9001 + 10 * node}/metrics", timeout=60) as response:
+            return backlogs_in(response.read().decode())
+
+    with contenders.quorate(program, 3, QUORATE_CONFIGURATION.format(grace=grace, deadline=grace // 2)) as running:
+        disk = functools.partial(allocated_bytes, running.directory)
+        yield Cluster(running, disk, lambda: {name for node in range(3) for name in backlogs_of(node)})
+
+
+@contextlib.contextmanager
+def minio(grace: int) -> Iterator[Cluster]:
+    disk = file_system_growth()
+    # The scanner visits all objects whether or not they changed, so at its default speed it might never fall idle.
+    with contenders.minio(MINIO_API_DELETE_CLEANUP_INTERVAL=f"{grace}s", MINIO_SCANNER_SPEED="slowest") as running:
+        trash = functools.partial(running.directory.glob, "drive-*/.minio.sys/tmp/.trash/*")
+        yield Cluster(running, disk, lambda: {"trash"} if any(trash()) else set())
+
+
+@contextlib.contextmanager
+def seaweedfs(_grace: int) -> Iterator[Cluster]:
+    with contenders.seaweedfs() as running:
+        yield Cluster(
+            running,
+            functools.partial(allocated_bytes, running.directory),
+            lambda: {"vacuum"} if any(running.directory.glob("volume-*/*.cpd")) else set(),
+            lambda: contenders.status_of("http://127.0.0.1:9710/vol/vacuum"),
+        )
+
+
+@contextlib.contextmanager
+def garage(grace: int) -> Iterator[Cluster]:
+    disk = file_system_growth()
+    # Garage checks each new block after twice this timeout.
+    with contenders.garage(f"rpc_timeout_msec = {grace * 500}") as running:
+        run = functools.partial(contenders.output, "garage", "-c", running.directory / "node-0/garage.toml")
+        run("worker", "set", "--all-nodes", "resync-tranquility", "0")
+
+        def backlogs() -> set[str]:
+            lengths = re.findall(r"resync queue length:\s*(\d+)", run("stats", "--all-nodes"))
+            return set() if lengths == ["0"] * len(running.pids) else {"resync"}
+
+        yield Cluster(running, disk, backlogs)
+
+
+RIVALS = {"MinIO": minio, "SeaweedFS": seaweedfs, "Garage": garage}
