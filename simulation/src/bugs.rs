@@ -660,6 +660,11 @@ pub const NAMED: &[Bug] = &[
         "a write is lost",
     ),
     test(
+        ("screening-ignores-uploads", "The batched reference check ignores uploads and parts."),
+        ("costs", "collection::a_queued_extent_of_an_open_upload_is_retained"),
+        "the data of a part is freed",
+    ),
+    test(
         ("hub-skips-second-pass", "The hub of a round does not distribute the collected rows."),
         ("costs", "anti_entropy::one_round_carries_rows_between_all_replicas"),
         "a verified replica lacks rows",

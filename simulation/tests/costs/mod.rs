@@ -4,6 +4,7 @@
 
 mod anti_entropy;
 pub(crate) mod baseline;
+mod collection;
 mod fetches;
 mod frontends;
 mod jobs;
