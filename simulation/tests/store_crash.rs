@@ -694,7 +694,7 @@ async fn full_chunks_share_writes_and_never_block_other_requests() {
     let meta = Arc::new(MemMeta::new(Power::steady()));
     // Two chunks may be deferred in a queue of this size.
     let options =
-        SegmentOptions { queue_bytes_max: ByteCount::mib(17), ..SegmentOptions::new(DISK) };
+        SegmentOptions { queue_bytes_max: ByteCount(5 * CHUNK), ..SegmentOptions::new(DISK) };
     let (log, _) = SegmentLog::open(disk, meta, tasks(), options).await.unwrap();
     let bytes = Bytes::from(vec![7; 256 << 10]);
     let full = (Crc32c::of(&bytes), bytes);

@@ -244,10 +244,13 @@ impl DiskFile for OsFile {
     fn read_parts(&self, mut position: u64, lengths: &[usize]) -> Result<Vec<Bytes>, StoreError> {
         if lengths.len() > 1 {
             let _operation = self.activity.begin();
-            // Request all parts from the disk at once. If the file system ignores the advice, each
-            // part is read separately.
-            let all = NonZeroU64::new(lengths.iter().sum::<usize>() as u64);
-            let _advised = rustix::fs::fadvise(&self.file, position, all, Advice::WillNeed);
+            // Request all parts from the disk before waiting for the first. Linux truncates each
+            // advice to the device's request size, which is often less than the sum of the parts.
+            let mut start = position;
+            for length in lengths.iter().filter_map(|length| NonZeroU64::new(*length as u64)) {
+                let _advised = rustix::fs::fadvise(&self.file, start, Some(length), Advice::WillNeed);
+                start = start.saturating_add(length.get());
+            }
         }
         let read = |length: &usize| {
             let part = self.read_new(position, *length);

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::compaction::CompactionState;
+use super::deferred::DeferredChunks;
 use super::files::SegmentFiles;
 use super::headroom::{Headroom, Reserve, WriteSource};
 use super::reader::{CheckedChunk, Reader};
@@ -36,12 +37,6 @@ const RECORD_BYTES_MAX: usize = 1 << 20;
 const CHUNKS_MAX: u32 = 1 << 16;
 /// The budget of a recount at startup. It suffices for a small store.
 const STARTUP_RECOUNT_BUDGET: usize = 16;
-
-/// Size in bytes of a full chunk. A shorter chunk ends its extent, so deferring it gains nothing.
-const FULL_CHUNK_BYTES: usize = 256 << 10;
-
-/// Ratio of the queue's capacity to the part that deferred chunks may occupy, 1 MiB by default.
-const DEFERRAL_DIVISOR: u32 = 32;
 
 /// The segment log of one disk. Clones share one writer, which stops when the last clone is
 /// dropped.
@@ -73,7 +68,6 @@ pub(super) struct Inner {
 struct WriteQueue {
     queue: Mutex<Queue>,
     queue_capacity: Arc<Semaphore>,
-    deferred_bytes_max: usize,
     wake: Arc<Notify>,
     writer: Mutex<Writer>,
 }
@@ -81,11 +75,7 @@ struct WriteQueue {
 #[derive(Default)]
 struct Queue {
     requests: VecDeque<Request>,
-    /// Size of the queued chunks that may wait for further requests. No caller waits for a chunk
-    /// before its seal, and one large write costs much less than several small ones.
-    deferred_bytes: usize,
-    /// Whether the queue holds a request that may not wait.
-    is_due: bool,
+    deferred: DeferredChunks,
     running: bool,
     stopped: Option<StoreError>,
 }
@@ -144,10 +134,10 @@ impl SegmentLog {
             Arc::clone(&headroom),
         )?;
         let queue_bytes_max = u32::try_from(options.queue_bytes_max.0).unwrap_or(u32::MAX).max(1);
-        let deferred_bytes_max = queue_bytes_max / DEFERRAL_DIVISOR;
+        let deferred_bytes_max = DeferredChunks::budget(queue_bytes_max, group.logs);
+        let deferred = DeferredChunks::new(deferred_bytes_max as usize);
         let write_queue = Arc::new(WriteQueue {
-            deferred_bytes_max: deferred_bytes_max as usize,
-            queue: Mutex::new(Queue::default()),
+            queue: Mutex::new(Queue { deferred, ..Queue::default() }),
             queue_capacity: Arc::new(Semaphore::new(usize::try_from(queue_bytes_max).unwrap_or(1))),
             wake: Arc::default(),
             writer: Mutex::new(writer),
@@ -439,17 +429,9 @@ impl WriteQueue {
         if let Some(stopped) = &queue.stopped {
             return Err(stopped.clone());
         }
-        match &work {
-            Work::Extent(_, _, Action::Chunk { payload, .. })
-                if payload.len() >= FULL_CHUNK_BYTES =>
-            {
-                queue.deferred_bytes += payload.len() + HEADER_BYTES;
-                queue.is_due |= queue.deferred_bytes > self.deferred_bytes_max;
-            }
-            _ => queue.is_due = true,
-        }
-        queue.requests.push_back(Request { work, permit });
-        if queue.is_due && !std::mem::replace(&mut queue.running, true) {
+        let Queue { requests, deferred, running, .. } = &mut *queue;
+        deferred.push(Request { work, permit }, requests);
+        if !requests.is_empty() && !std::mem::replace(running, true) {
             self.wake.notify_one();
         }
         Ok(())
@@ -461,11 +443,10 @@ impl WriteQueue {
 
     fn next_group(&self) -> Option<Vec<Request>> {
         let mut queue = self.queue.lock();
-        if !std::mem::take(&mut queue.is_due) || queue.requests.is_empty() {
+        if queue.requests.is_empty() {
             queue.running = false;
             return None;
         }
-        queue.deferred_bytes = 0;
         Some(queue.requests.drain(..).collect())
     }
 
@@ -473,6 +454,7 @@ impl WriteQueue {
         let rejected = {
             let mut queue = self.queue.lock();
             queue.stopped.get_or_insert_with(|| error.clone());
+            queue.deferred = DeferredChunks::default();
             std::mem::take(&mut queue.requests)
         };
         self.queue_capacity.close();

@@ -90,6 +90,7 @@
 
 mod cache_eviction;
 mod compaction;
+mod deferred;
 mod disks;
 mod file_check;
 mod files;
