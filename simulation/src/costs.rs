@@ -31,6 +31,8 @@ pub struct Cost {
     pub messages: u64,
     /// The total size of those messages, in bytes.
     pub bytes_sent: u64,
+    /// The number of opened bulk streams.
+    pub streams: u64,
 }
 
 /// The costs of a period.

@@ -64,6 +64,14 @@ impl CreditSender {
         has_more
     }
 
+    /// Grants credit for the chunks below `until`, unless they already have it.
+    pub(super) async fn grant(&mut self, until: u32) {
+        if until > self.unrequested.start {
+            self.unrequested.start = until;
+            self.send_credit().await;
+        }
+    }
+
     /// Sends the new credit to the peer. This blocks for as long as the peer is not reading.
     pub(super) async fn send_credit(&mut self) {
         // If this fails, the error also appears on the receiving half of the stream.

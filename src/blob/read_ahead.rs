@@ -22,9 +22,13 @@ use quorate_store::StoreError;
 use super::error::BlobError;
 use super::extent::CHUNK_BYTES;
 
-/// Maximum number of chunks that one download may borrow. It is twice a stream's in-flight limit,
-/// so that a peer always has chunks to send.
+/// Maximum number of chunks that a download from one peer may borrow. It is twice a stream's
+/// in-flight limit, so that the peer always has chunks to send.
 const LOAN_MAX: u32 = 16;
+
+/// The least ratio of the free budget to a loan that exceeds [`LOAN_MAX`], so that a few downloads
+/// cannot take the whole budget.
+const WIDE_LOAN_DIVISOR: u32 = 3;
 
 /// The read-ahead target: a download buffers as much data as its client consumes in this time.
 const HORIZON: Duration = Duration::from_millis(250);
@@ -78,6 +82,7 @@ impl Loan {
         };
         let (free, share) =
             (self.budget.chunks - others.chunks, self.budget.chunks / (others.borrowers + 1));
+        let share = share.min(LOAN_MAX.max(free / WIDE_LOAN_DIVISOR));
         let chunks = desired.min(free).min(share).max(promised);
         LENT_BYTES.add((i64::from(chunks) - i64::from(self.own.chunks)) * CHUNK_BYTES as i64);
         self.own = BudgetUsage { chunks, borrowers: u32::from(desired > 0) };
@@ -131,6 +136,7 @@ pub(super) struct ChunkReceiver {
     last_delivery: Option<Monotonic>,
     /// The moving average of the time until the client requests the next chunk.
     chunk_interval: Duration,
+    loan_max: u32,
 }
 
 /// Creates the two ends of a download of length `bytes`.
@@ -152,7 +158,13 @@ pub(super) fn download_channel(
     let download = Arc::new(Download { clock, state, to_reader, to_client });
     (
         ChunkSender(Arc::clone(&download)),
-        ChunkReceiver { download, bytes, last_delivery: None, chunk_interval: HORIZON / LOAN_MAX },
+        ChunkReceiver {
+            download,
+            bytes,
+            last_delivery: None,
+            chunk_interval: HORIZON / LOAN_MAX,
+            loan_max: LOAN_MAX,
+        },
     )
 }
 
@@ -232,6 +244,12 @@ impl Drop for ChunkSender {
 }
 
 impl ChunkReceiver {
+    /// Lets a new download that reads from many peers at once borrow up to `chunks`.
+    pub(super) fn widen(&mut self, chunks: u32) {
+        self.loan_max = chunks.max(LOAN_MAX);
+        self.chunk_interval = HORIZON / self.loan_max;
+    }
+
     /// Returns the next chunk, or `None` after the last chunk or an error.
     pub(super) async fn next(&mut self) -> Option<Result<Bytes, BlobError>> {
         if let Some(last_delivery) = self.last_delivery.take() {
@@ -263,7 +281,7 @@ impl ChunkReceiver {
         let horizon_chunks = HORIZON.as_micros() / self.chunk_interval.as_micros().max(1);
         let left = self.bytes.saturating_sub(state.delivered).div_ceil(CHUNK_BYTES as u64);
         let desired =
-            u32::try_from(horizon_chunks.min(left.into())).unwrap_or(u32::MAX).min(LOAN_MAX);
+            u32::try_from(horizon_chunks.min(left.into())).unwrap_or(u32::MAX).min(self.loan_max);
         let promised = u32::try_from(state.ready.len()).unwrap_or(LOAN_MAX) + state.credit;
         let more = 1 + state.loan.renew(promised.saturating_sub(1), desired) - promised;
         state.credit += more;
@@ -398,6 +416,15 @@ mod tests {
         drop(sender);
 
         assert!(receiver.next().await.unwrap().is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn wide_downloads_leave_room_for_others() {
+        let memory = ReadAhead::new(256);
+        let mut downloads = [(); 6].map(|()| FastDownload::from_budget(&memory, 10_000));
+        downloads.iter_mut().for_each(|download| download.receiver.widen(64));
+
+        assert_eq!(downloads.each_mut().map(FastDownload::take), [64, 64, 42, 28, 19, 16]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -16,7 +16,7 @@ use quorate_base::types::{ByteCount, DiskId};
 use super::cached_read::read_cached;
 use super::context::BlobContext;
 use super::disk_latency::DiskLatency;
-use super::erasure::{FragmentSource, deliver_erasure_coded};
+use super::erasure::{FragmentSource, deliver_erasure_coded, read_ahead_chunks};
 use super::error::BlobError;
 use super::extent::{CHUNK_BYTES, ExtentRef};
 use super::hedging::HedgePolicy;
@@ -32,6 +32,7 @@ use super::sink::{PlacedExtent, Sink};
 pub struct BlobReader {
     context: Arc<BlobContext>,
     registrar: ExtentRegistrar,
+    fragments: FragmentSource,
     read_ahead: Arc<ReadAhead>,
     cache: Arc<ReadCache>,
     hedging: Arc<Mutex<HedgePolicy>>,
@@ -43,6 +44,7 @@ impl BlobReader {
     pub(super) fn new(
         context: &Arc<BlobContext>,
         registrar: &ExtentRegistrar,
+        fragments: &FragmentSource,
         read_ahead: ByteCount,
     ) -> Self {
         let chunks = u32::try_from(read_ahead.0 / CHUNK_BYTES as u64).unwrap_or(u32::MAX);
@@ -50,6 +52,7 @@ impl BlobReader {
         Self {
             context: Arc::clone(context),
             registrar: registrar.clone(),
+            fragments: fragments.clone(),
             read_ahead: ReadAhead::new(chunks),
             cache: Arc::new(ReadCache::new(context.clock(), tasks, ByteCount(read_ahead.0 / 2))),
             hedging: Arc::default(),
@@ -141,7 +144,10 @@ impl BlobReader {
     ) -> BoxStream<'static, Result<Bytes, BlobError>> {
         let clock = Arc::clone(&self.context.coordinator.context().clock);
         let bytes = range.end.saturating_sub(range.start);
-        let (chunk_sender, chunks) = download_channel(&self.read_ahead, clock, bytes);
+        let (chunk_sender, mut chunks) = download_channel(&self.read_ahead, clock, bytes);
+        if let Some(code) = extents.iter().find_map(|placed| placed.extent.code) {
+            chunks.widen(read_ahead_chunks(code));
+        }
         let reader = self.clone();
         let task = async move {
             let read = |from: u64| {
@@ -191,7 +197,7 @@ impl BlobReader {
         sink: &mut Sink<'_>,
     ) -> Result<bool, BlobError> {
         if let Some(code) = placed.extent.code {
-            let fragments = FragmentSource::new(&self.context, &self.registrar);
+            let fragments = self.fragments.clone();
             return deliver_erasure_coded(fragments, placed, code, range, sink).await;
         }
         let source = ReplicaSource { context: &self.context, registrar: &self.registrar, placed };

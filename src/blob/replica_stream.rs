@@ -30,7 +30,7 @@ pub(super) enum SourceError {
     Failed(String),
 }
 
-fn failed(reason: impl ToString) -> SourceError {
+pub(super) fn failed(reason: impl ToString) -> SourceError {
     SourceError::Failed(reason.to_string())
 }
 
@@ -175,7 +175,7 @@ pub(super) async fn receive_chunk(
     crc.matches(&payload).then_some((crc, payload)).ok_or_else(|| failed("chunk checksum mismatch"))
 }
 
-async fn receive_piece(
+pub(super) async fn receive_piece(
     clock: &dyn Clock,
     receiver: &mut dyn BulkReceiver,
 ) -> Result<bytes::Bytes, SourceError> {

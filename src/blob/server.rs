@@ -106,8 +106,10 @@ impl BlobServer {
             BlobRequest::Get { extent, first, last, room: credit, routing } => {
                 self.serve_get((extent, routing), (first, last), credit, stream).await
             }
-            BlobRequest::Fragment { extent, stripes } => {
-                self.fragments.serve_fragment(extent, stripes, stream).await
+            BlobRequest::Fragment { extent, stripes: (first, end), credit } => {
+                self.fragments
+                    .serve_fragment(extent, first..end, credit.unwrap_or(end), stream)
+                    .await
             }
             BlobRequest::Decode(request) => {
                 Box::pin(self.fragments.serve_decoded(request, stream)).await

@@ -79,8 +79,8 @@ struct Components {
 impl Blobs {
     /// Creates the service. Extents are stored in `segments` and placed by the layout of
     /// `coordinator`. `hook` is the write hook of the extent table. All downloads together buffer
-    /// at most `read_ahead` bytes, and the read cache initially gets an additional half of that
-    /// amount.
+    /// at most `read_ahead` bytes. Disk reads of fragments and, initially, the read cache each get
+    /// an additional half of that amount.
     #[must_use]
     pub fn new(
         coordinator: Coordinator,
@@ -92,8 +92,8 @@ impl Blobs {
         let context =
             Arc::new(BlobContext::new(coordinator.clone(), segments, hook, settings.fetch_rate));
         let registrar = ExtentRegistrar::new(&context);
-        let reader = BlobReader::new(&context, &registrar, read_ahead);
-        let fragments = FragmentSource::new(&context, &registrar);
+        let fragments = FragmentSource::new(&context, &registrar, ByteCount(read_ahead.0 / 2));
+        let reader = BlobReader::new(&context, &registrar, &fragments, read_ahead);
         let rebuilder = FragmentRebuilder::new(&context, &fragments);
         let components = Components {
             server: BlobServer::new(&context, &registrar, &fragments, &rebuilder),

@@ -45,8 +45,14 @@ pub(crate) enum BlobRequest {
     /// Queries which fragment the node stores. If `rival` has the same fragment, one of the two
     /// nodes must switch to another fragment.
     Which { extent: ExtentId, rival: Option<FragmentClaim> },
-    /// Reads the node's fragment for a half-open range of stripes.
-    Fragment { extent: ExtentId, stripes: (u32, u32) },
+    /// Reads the node's fragment for a half-open range of stripes. The stripes from `credit` on
+    /// must wait for a [`ChunkCredit`] message.
+    Fragment {
+        extent: ExtentId,
+        stripes: (u32, u32),
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        credit: Option<u32>,
+    },
     /// Queries the state of each of these extents on the node.
     Probe { extents: Vec<ExtentId> },
     /// Decodes a fragment from the other fragments. The response consists of its chunks.

@@ -248,7 +248,8 @@ impl DiskFile for OsFile {
             // advice to the device's request size, which is often less than the sum of the parts.
             let mut start = position;
             for length in lengths.iter().filter_map(|length| NonZeroU64::new(*length as u64)) {
-                let _advised = rustix::fs::fadvise(&self.file, start, Some(length), Advice::WillNeed);
+                let _advised =
+                    rustix::fs::fadvise(&self.file, start, Some(length), Advice::WillNeed);
                 start = start.saturating_add(length.get());
             }
         }

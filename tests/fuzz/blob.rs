@@ -52,7 +52,8 @@ fn requests_and_responses() {
             BlobRequest::Holds { extent },
             BlobRequest::Probe { extents: vec![extent, extent] },
             BlobRequest::Which { extent, rival: Some(FragmentClaim { node: NODE, fragment: 2 }) },
-            BlobRequest::Fragment { extent, stripes: (3, 5) },
+            BlobRequest::Fragment { extent, stripes: (3, 5), credit: None },
+            BlobRequest::Fragment { extent, stripes: (3, 9), credit: Some(5) },
             BlobRequest::Decode(DecodeRequest {
                 extent,
                 fragment: 1,

@@ -341,8 +341,11 @@ impl Cluster {
             disks: self.disk_directories(),
             secret: [7; 32],
             limits: self.options.limits,
-            // The budget is small enough that some downloads run without read-ahead.
-            read_ahead: ByteCount::mib(1),
+            // The budget is small enough that some downloads run without read-ahead. Wide
+            // codes get a realistic one, or they would never read a whole stripe at once.
+            read_ahead: ByteCount::mib(
+                self.options.code.filter(|it| it.data() > 4).map_or(1, |_| 64),
+            ),
             auth_stale_max: Duration::from_secs(24 * 3_600),
             patience: self.options.patience,
             segment_size: self.options.segment_size,

@@ -70,6 +70,7 @@ impl SimNetwork {
         header: Bytes,
         timeout: Duration,
     ) -> BulkStream {
+        crate::costs::count(|cost| cost.streams += 1);
         let (result_sender, handler_result) = oneshot::channel();
         let (out, out_sender, out_receiver) = channel(connection, direction, service, None);
         let (back, back_sender, back_receiver) =

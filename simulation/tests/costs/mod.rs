@@ -6,6 +6,7 @@ mod anti_entropy;
 pub(crate) mod baseline;
 mod collection;
 mod fetches;
+mod fragments;
 mod frontends;
 mod jobs;
 mod media;

@@ -29,9 +29,10 @@ use quorate_base::env::{deadline_in, metrics, timeout_at};
 use quorate_base::types::{ByteCount, NodeId};
 use quorate_network::net::{BulkStream, HandlerError};
 
-use super::read::{ErasureReader, rebuild_windows};
+use super::read::ErasureReader;
 use super::source::{FragmentSource, VerifiedChunk};
 use super::stripes::Stripes;
+use super::windows::rebuild_windows;
 
 /// The longest time that a request waits for the fetch rate and for memory. It leaves time to send
 /// the first chunk within [`STALL_MAX`].

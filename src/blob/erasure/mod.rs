@@ -44,12 +44,15 @@ mod read;
 mod rebuild;
 mod reed_solomon;
 mod source;
+mod streams;
 mod stripes;
+mod windows;
 mod write;
 
 pub(super) use read::deliver_erasure_coded;
 pub(super) use rebuild::FragmentRebuilder;
 pub(super) use source::FragmentSource;
 pub(super) use stripes::Stripes;
+pub(super) use windows::read_ahead_chunks;
 pub use write::fragment_write_quorum;
 pub(super) use write::{StripeEncoder, zone_safe_fragment_count};

@@ -7,39 +7,33 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::stream::{FuturesOrdered, FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
 
 use crate::error::BlobError;
 use crate::extent::ExtentRef;
 use crate::hedging::DELAY_MIN;
 use crate::peer_query::query_fragment;
+use crate::replica_stream::SourceError;
 use crate::sink::{PlacedExtent, ReadProgress, Sink};
 use crate::wire::FragmentClaim;
 use quorate_base::codec::Crc32c;
 use quorate_base::env::mutation::has_bug;
-use quorate_base::env::{TaskHandle, blocking, deadline_in, probe, timeout_at};
+use quorate_base::env::{blocking, deadline_in, probe, timeout_at};
 use quorate_base::types::{Code, FailureCause, NodeId, ReplicaFailures};
 
 use super::reed_solomon::reconstruct_stripe;
-use super::source::{FragmentChunks, FragmentError, FragmentSource, VerifiedChunk};
+use super::source::{FragmentSource, VerifiedChunk};
+use super::streams::{FragmentChunks, FragmentStreams};
 use super::stripes::Stripes;
+use super::windows::WINDOWS_IN_FLIGHT_MAX;
 
-/// Number of data chunks requested together. Each node receives one request for its chunks in the
-/// window.
-const WINDOW_CHUNKS: usize = 8;
-
-/// Maximum number of windows in flight.
-const WINDOWS_IN_FLIGHT_MAX: usize = 2;
-
-/// How long to wait for a response before further nodes are also queried.
+/// How long to wait for a narrow window before further nodes are also queried.
 const HEDGE_DELAY: Duration = Duration::from_millis(300);
 
 /// The wait for the remaining nodes, as a multiple of the time that another peer took to respond.
@@ -47,9 +41,6 @@ const HEDGE_FACTOR: u32 = 3;
 
 /// The hedge delay of a rebuild, for which the load on the disks matters more than latency.
 const REBUILD_HEDGE_DELAY: Duration = Duration::from_secs(1);
-
-/// Number of stripes in a window of a rebuild. Each source then reads 1 MiB per request.
-const REBUILD_STRIPES: u32 = 4;
 
 /// Number of times that every node is tried before a read fails.
 const READ_ROUNDS: usize = 2;
@@ -75,6 +66,7 @@ struct Window {
 /// A reader for the fragments of one extent.
 pub(super) struct ErasureReader {
     fragments: FragmentSource,
+    streams: FragmentStreams,
     /// All nodes that may store a fragment.
     candidates: Vec<NodeId>,
     extent: ExtentRef,
@@ -93,51 +85,37 @@ pub(crate) async fn deliver_erasure_coded(
     range: Range<u64>,
     sink: &mut Sink<'_>,
 ) -> Result<bool, BlobError> {
-    let reader = Arc::new(ErasureReader::begin(fragments, placed, code)?);
+    let mut reader = ErasureReader::begin(fragments, placed, code)?;
     let mut progress = ReadProgress::new(placed.extent, range);
-    let (mut unrequested, mut in_flight) = (progress.chunks(), VecDeque::new());
-    // A request covers the same stripes of every fragment that it reads. A short read therefore
-    // requests each stripe separately, or it would transfer chunks outside its range.
-    let stripes = if unrequested.len() < WINDOW_CHUNKS { 1 } else { window_stripes(code) };
+    let (geometry, mut unrequested) = (reader.stripes, progress.chunks());
+    if unrequested.len() > code.data() {
+        reader.streams.keep_open(unrequested.end);
+    }
+    // The sink has capacity for all windows in flight, so this task never waits for the client while
+    // unread data could block other transfers.
+    let (mut in_flight, mut size) = (FuturesOrdered::new(), geometry.narrow_window());
     loop {
         while in_flight.len() < WINDOWS_IN_FLIGHT_MAX && !unrequested.is_empty() {
-            let end = window_end(code, stripes, unrequested.start).min(unrequested.end);
-            let capacity =
-                sink.capacity(if in_flight.is_empty() { end - unrequested.start } else { 0 }).await;
-            let until = progress.chunks().start.saturating_add(capacity).min(end);
+            let start = unrequested.start;
+            let least = geometry.window_end(&unrequested, geometry.narrow_window()) - start;
+            let awaited = if in_flight.is_empty() { least } else { 0 };
+            let free = sink.capacity(awaited).await.saturating_sub(start - progress.chunks().start);
             // A partial window is requested only if no other window is in flight.
-            if until < end && !in_flight.is_empty() {
+            if free < least && !in_flight.is_empty() {
                 break;
             }
-            in_flight.push_back(reader.begin_window(unrequested.start..until));
-            unrequested.start = until;
+            unrequested.start = geometry.window_end(&unrequested, size.min(free));
+            in_flight.push_back(reader.read_data_chunks(start..unrequested.start).boxed());
+            size = geometry.wide_window();
         }
-        let Some((receiver, _task)) = in_flight.pop_front() else { return Ok(true) };
-        let stopping = || reader.unreadable("the node is shutting down".to_owned());
-        for chunk in receiver.await.map_err(|_| stopping())?? {
+        let Some(window) = in_flight.next().await else { return Ok(true) };
+        for chunk in window? {
             let passed = progress.forward(chunk, sink).await;
             if !passed.map_err(|reason| reader.unreadable(reason))? {
                 return Ok(false);
             }
         }
     }
-}
-
-/// Returns the number of stripes in a window.
-fn window_stripes(code: Code) -> u32 {
-    u32::try_from(WINDOW_CHUNKS / code.data()).unwrap_or(1).max(1)
-}
-
-/// Returns the first chunk after the window of `stripes` stripes that contains `chunk`.
-fn window_end(code: Code, stripes: u32, chunk: u32) -> u32 {
-    let chunks = stripes * u32::try_from(code.data()).unwrap_or(1);
-    (chunk / chunks + 1).saturating_mul(chunks)
-}
-
-/// Splits the `stripes` of a rebuild into windows.
-pub(super) fn rebuild_windows(stripes: Range<u32>) -> Vec<Range<u32>> {
-    let begin = stripes.clone().step_by(REBUILD_STRIPES as usize);
-    begin.map(|first| first..first.saturating_add(REBUILD_STRIPES).min(stripes.end)).collect()
 }
 
 impl ErasureReader {
@@ -161,11 +139,13 @@ impl ErasureReader {
             is_deprioritized: is_deprioritized(node),
         });
         let sources = Mutex::new(sources.collect());
+        let stripes = Stripes::new(code, placed.extent.length);
         Ok(Self {
+            streams: FragmentStreams::new(fragments.clone(), placed.extent.id, stripes),
             fragments,
             candidates: plan.keepers.all().to_vec(),
             extent: placed.extent,
-            stripes: Stripes::new(code, placed.extent.length),
+            stripes,
             sources,
             hedge_delays: (DELAY_MIN, HEDGE_DELAY),
         })
@@ -188,22 +168,6 @@ impl ErasureReader {
                 holders.iter().find(|it| it.node == source.node).map(|it| it.fragment);
             source.is_deprioritized |= source.fragment.is_none();
         }
-    }
-
-    /// Spawns a task that runs [`ErasureReader::read_data_chunks`]. The task reads regardless of
-    /// the client's progress, because unread data in a stream would block other transfers.
-    fn begin_window(
-        self: &Arc<Self>,
-        chunks: Range<u32>,
-    ) -> (oneshot::Receiver<Result<Vec<VerifiedChunk>, BlobError>>, TaskHandle) {
-        let (sender, receiver) = oneshot::channel();
-        let reader = Arc::clone(self);
-        // The send fails only if the read was cancelled.
-        let work = async move { drop(sender.send(reader.read_data_chunks(chunks).await)) };
-        (
-            receiver,
-            self.fragments.context.coordinator.context().tasks.spawn_bulk("stripes", work.boxed()),
-        )
     }
 
     /// Reads a range of data chunks, in order.
@@ -252,6 +216,9 @@ impl ErasureReader {
         let mut pending: Vec<Source> = Vec::new();
         let (mut requests, mut responses) = (FuturesUnordered::new(), Responses::default());
         let (clock, (shortest, longest)) = (self.fragments.context.clock(), self.hedge_delays);
+        // A wide window takes longer even if no node is slow.
+        let chunks = u32::try_from(wanted.len() * window.stripes.len()).unwrap_or(0);
+        let longest = longest.max(HEDGE_DELAY * chunks / self.stripes.narrow_window());
         let (mut rounds, mut delay, started) = (1, longest, clock.monotonic());
         let mut late: Vec<Source> = Vec::new();
         loop {
@@ -274,7 +241,7 @@ impl ErasureReader {
             {
                 pending.push(source);
                 let request =
-                    self.fragments.read_from(source.node, self.extent, window.stripes.clone());
+                    self.streams.read(source.node, source.fragment, window.stripes.clone());
                 requests.push(request.map(move |response| (source.node, response)));
             }
             if requests.is_empty() {
@@ -345,15 +312,13 @@ impl ErasureReader {
     }
 
     /// Updates a source from its response, for use in later windows.
-    fn record_response(&self, node: NodeId, response: &Result<FragmentChunks, FragmentError>) {
+    fn record_response(&self, node: NodeId, response: &Result<FragmentChunks, SourceError>) {
         let mut sources = self.sources.lock();
         let Some(source) = sources.iter_mut().find(|source| source.node == node) else { return };
         match response {
             Ok(response) => source.fragment = Some(response.fragment),
-            Err(FragmentError::Absent) => (source.fragment, source.is_deprioritized) = (None, true),
-            Err(FragmentError::Damaged | FragmentError::Failed(_)) => {
-                source.is_deprioritized = true
-            }
+            Err(SourceError::Absent) => (source.fragment, source.is_deprioritized) = (None, true),
+            Err(SourceError::Damaged(_) | SourceError::Failed(_)) => source.is_deprioritized = true,
         }
     }
 
@@ -416,14 +381,12 @@ struct Responses {
 }
 
 impl Responses {
-    fn record_response(&mut self, node: NodeId, response: &Result<FragmentChunks, FragmentError>) {
+    fn record_response(&mut self, node: NodeId, response: &Result<FragmentChunks, SourceError>) {
         let cause = match response {
             Ok(_) => None,
-            Err(FragmentError::Absent) => {
-                Some(FailureCause::Failed("fragment not found".to_owned()))
-            }
-            Err(FragmentError::Damaged) => Some(FailureCause::Corrupt("corrupt chunk".to_owned())),
-            Err(FragmentError::Failed(cause)) => {
+            Err(SourceError::Absent) => Some(FailureCause::Failed("fragment not found".to_owned())),
+            Err(SourceError::Damaged(_)) => Some(FailureCause::Corrupt("corrupt chunk".to_owned())),
+            Err(SourceError::Failed(cause)) => {
                 self.reasons.push(node, FailureCause::Failed(cause.clone()));
                 return;
             }

@@ -25,9 +25,10 @@ use quorate_cluster::membership::{Liveness, facts};
 use quorate_cluster::tables::{ReadDetail, ReplicaSet, ReplicationError};
 
 use super::delegation::DelegatedFragment;
-use super::read::{ErasureReader, rebuild_windows};
+use super::read::ErasureReader;
 use super::source::{FragmentSource, VerifiedChunk};
 use super::stripes::Stripes;
+use super::windows::rebuild_windows;
 
 /// Maximum number of attempts to select a fragment if another node concurrently takes the same one.
 const SELECTION_ATTEMPTS_MAX: usize = 3;

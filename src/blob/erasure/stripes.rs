@@ -23,13 +23,19 @@ impl Stripes {
         Self { code, length }
     }
 
-    fn data(self) -> u32 {
+    /// Returns the number of data chunks in the extent.
+    pub(super) fn data_chunks(self) -> u32 {
+        chunk_count(self.length)
+    }
+
+    /// Returns the number of data chunks in a full stripe.
+    pub(super) fn data(self) -> u32 {
         u32::try_from(self.code.data()).unwrap_or(u32::MAX)
     }
 
     /// Returns the number of stripes.
     pub(super) fn count(self) -> u32 {
-        chunk_count(self.length).div_ceil(self.data())
+        self.data_chunks().div_ceil(self.data())
     }
 
     /// Returns the stripes that contain `chunks`.
