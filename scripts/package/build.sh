@@ -52,6 +52,8 @@ compile() {
         export JEMALLOC_SYS_WITH_LG_PAGE=16
         # RocksDB asks the processor before it uses these.
         export CXXFLAGS_aarch64_unknown_linux_gnu=-march=armv8-a+crc+crypto
+        # cargo-zigbuild rewrites -march flags, so the flags of .cargo/config.toml may not override each other.
+        local -x RUST_REED_SOLOMON_ERASURE_ARCH=armv8-a CFLAGS_aarch64_unknown_linux_gnu=
     fi
     # Only a program for this machine can be run.
     [[ "$1" != "$own" ]] || trained=(--config "$(training)")

@@ -102,7 +102,7 @@ fn can_run_simd_code() -> bool {
     is_haswell || (is_nehalem && option_env!("RUST_REED_SOLOMON_ERASURE_ARCH") == Some("nehalem"))
 }
 
-/// `Cargo.toml` enables the crate's C code on x86-64 only.
+/// Every AArch64 CPU has NEON, and `Cargo.toml` enables the crate's C code nowhere else.
 #[cfg(not(target_arch = "x86_64"))]
 const fn can_run_simd_code() -> bool {
     true
