@@ -96,6 +96,8 @@ pub(super) struct ProposerDriver {
     pub(super) blind_ballot: Option<Ballot>,
     /// The number of times that the replicas were asked again about an unclear outcome.
     pub(super) inquiries: u32,
+    /// Whether the operation has continued on a new replica set.
+    pub(super) was_reassigned: bool,
     /// The last replica that rejected a request outside the protocol, and its reason, such as a
     /// full disk. A bucket change takes precedence over other reasons.
     pub(super) objection: Option<(NodeId, Objection)>,
@@ -236,6 +238,7 @@ impl ProposerDriver {
             return Ok(None);
         }
         probe::sometimes("a Paxos operation continues on a new replica set");
+        self.was_reassigned = !has_bug("late-replica-ends-write");
         Ok(Some(self.continue_with(plan)))
     }
 

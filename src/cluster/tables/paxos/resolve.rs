@@ -177,6 +177,7 @@ impl Coordinator {
             voting: BTreeMap::new(),
             blind_ballot: None,
             inquiries: 0,
+            was_reassigned: false,
             objection: None,
             objectors: BTreeSet::new(),
             objections: ReplicaFailures::default(),

@@ -23,6 +23,9 @@ use super::response::{VoteResponse, VoteResult};
 
 /// The number of times that an operation with an unclear outcome asks the replicas again.
 const INQUIRIES_MAX: u32 = 3;
+/// The same number after a reassignment. The replica that adopts the new layout last is the one that
+/// accepted the write under the old layout, and only its promise can prove the outcome (R10).
+const REASSIGNED_INQUIRIES_MAX: u32 = 10;
 
 impl ProposerDriver {
     pub(super) fn silent_replicas(&self) -> impl Iterator<Item = NodeId> {
@@ -71,12 +74,13 @@ impl ProposerDriver {
         }
     }
 
-    /// Returns whether a replica that has not voted may still resolve the outcome of a lost race.
+    /// Returns whether a replica that has not voted may still resolve an unclear outcome.
     pub(super) fn may_inquire_again(&self, deadline: Monotonic) -> bool {
         let (context, timeouts) = (&self.coordinator.context, &self.coordinator.timeouts);
         let voters = self.voting.values().filter(|it| **it == self.request_number).count();
-        self.was_preempted
-            && self.inquiries < INQUIRIES_MAX
+        let limit = if self.was_reassigned { REASSIGNED_INQUIRIES_MAX } else { INQUIRIES_MAX };
+        (self.was_preempted || self.was_reassigned)
+            && self.inquiries < limit
             && (self.plan.writes()..self.plan.owners.len()).contains(&voters)
             && !self.is_declined()
             && self.newer_config.is_none()
