@@ -6,6 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use quorate_base::env::Monotonic;
 use quorate_base::types::{BucketId, ByteCount};
 use quorate_registry::settings::StorageAmount;
 
@@ -64,4 +65,9 @@ pub(super) struct PackState {
     pub(super) wait_reasons: Mutex<Option<BTreeMap<BucketId, String>>>,
     /// The lock that a task holds while it buffers bodies, so that a node buffers at most one pack.
     pub(super) buffer: tokio::sync::Mutex<()>,
+    /// The total time spent on storing copies. The slowest node of each copy determines that time,
+    /// or `repair.fetch_rate` does.
+    pub(super) storing_time: Mutex<Duration>,
+    /// The time of the last lifecycle transition, which can add to the backlog without any client.
+    pub(super) last_transition: Mutex<Option<Monotonic>>,
 }

@@ -36,12 +36,13 @@ use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::error::CatalogError;
+use crate::jobs::Pace;
 use crate::locks::Bypass;
 use crate::row_keys::object_row;
 use crate::uploads::ListUploads;
 use crate::versions::{ListVersions, ListedVersion, VersionEntry, VersionsPage};
 use crate::write_context::WriteContext;
-use quorate_base::env::{UnixMillis, log, metrics, probe};
+use quorate_base::env::{Backlog, UnixMillis, log, metrics, probe};
 use quorate_base::ring::{Partition, ShardSegment};
 use quorate_base::types::{BucketId, Key};
 use quorate_cluster::membership::ConfirmedTime;
@@ -64,13 +65,17 @@ pub(super) static LIFECYCLE_ACTIONS: LazyLock<prometheus::IntCounterVec> = LazyL
     )
 });
 
-/// The number of versions or uploads listed per page.
+/// The number of versions that are listed before the rules are applied to them.
 const PAGE_ENTRIES: usize = 1_000;
 /// The size of the first page of a key. Replicas fill a page with longer keys of the same prefix.
 const FIRST_PAGE_ENTRIES: usize = 16;
+/// The size of the other pages of a key, which bounds the memory of concurrent listings.
+const LATER_PAGE_ENTRIES: usize = 256;
 
-/// The number of keys whose versions are deleted concurrently.
-const CONCURRENT_KEYS: usize = 16;
+/// The number of keys that are listed or expired concurrently.
+const CONCURRENT_KEYS: usize = 64;
+/// The number of consecutive failed listings after which a pass skips a partition.
+const FAILED_LISTINGS_MAX: usize = 16;
 
 /// The number of failures after which the rest of a page is skipped. Each failure may have taken a
 /// full request timeout.
@@ -173,7 +178,7 @@ impl Listing {
             ranked.extend(self.ranker.finish());
         }
         (self.request.after_key, self.request.after_version) = page.next?;
-        self.request.max = PAGE_ENTRIES;
+        self.request.max = LATER_PAGE_ENTRIES;
         Some(self)
     }
 }
@@ -189,7 +194,7 @@ pub(super) struct Obstacles {
 
 impl Obstacles {
     fn blocks(&self, keys: &ShardSegment) -> bool {
-        self.failures.get(&keys.partition).is_some_and(|count| *count >= CONCURRENT_KEYS)
+        self.failures.get(&keys.partition).is_some_and(|count| *count >= FAILED_LISTINGS_MAX)
     }
 
     fn record<T>(&mut self, keys: &ShardSegment, result: Result<T, CatalogError>) -> Option<T> {
@@ -221,14 +226,20 @@ impl GarbageCollector {
                 break;
             };
             let Ok(now) = self.catalog.coordinator.context().time().confirmed() else { return };
+            let started = self.catalog.monotonic();
             let ranked = self.list_due(&bucket, &mut listings, obstacles).await;
             Box::pin(self.apply_to_versions(&bucket, ranked, (now, day), obstacles)).await;
-            self.catalog.yield_to_clients().await;
+            if !listings.is_empty() {
+                self.catalog.rest(Pace::of(Backlog::Lifecycle), started).await;
+            }
         }
-        for keys in uploads {
-            if !obstacles.blocks(&keys) {
-                let aborted = self.abort_incomplete_uploads(bucket, &keys, day).await;
-                obstacles.record(&keys, aborted);
+        for group in uploads.chunks(CONCURRENT_KEYS) {
+            let group: Vec<_> = group.iter().filter(|keys| !obstacles.blocks(keys)).collect();
+            let aborts: Vec<_> =
+                group.iter().map(|keys| self.abort_incomplete_uploads(bucket, keys, day)).collect();
+            let results = join_all(aborts).await;
+            for (keys, aborted) in group.into_iter().zip(results) {
+                obstacles.record(keys, aborted);
             }
         }
     }

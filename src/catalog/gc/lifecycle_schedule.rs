@@ -18,10 +18,10 @@ use futures_util::FutureExt;
 
 use crate::error::CatalogError;
 use crate::jobs::{
-    CHANGED_KEYS, IndexCursor, NEVER, Pace, RULES, RowCursor, SHARD_BYTES, WatchedRules, key_stem,
+    Assignment, DueKeys, Schedule, CHANGED_KEYS, IndexCursor, NEVER, Pace, RULES, RowCursor, SHARD_BYTES, WatchedRules, key_stem,
 };
 use quorate_base::codec::{encode_message, murmur128};
-use quorate_base::env::{Monotonic, NextStep, Step, Worker, log};
+use quorate_base::env::{Backlog, BacklogReport, Monotonic, NextStep, Step, Worker, log};
 use quorate_base::ring::{Layout, ShardSegment};
 use quorate_base::types::BucketId;
 use quorate_cluster::tables::{Level, ReplicationError, TableId};
@@ -45,6 +45,29 @@ const PASSES_PER_DAY: u32 = 4;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The time for which a pass schedules existing keys before it attends to the keys that are due.
 const SCHEDULING_TIME_MAX: Duration = Duration::from_secs(3_600);
+/// The interval at which the keys that become due between two passes are counted.
+const COUNT_INTERVAL: Duration = Duration::from_secs(60);
+const PACE: Pace = Pace::of(Backlog::Lifecycle);
+
+/// The buckets that have rules.
+type Buckets = BTreeMap<BucketId, Arc<BucketRecord>>;
+
+/// Returns the name in an entry of the schedule.
+fn name_in(entry: &Bytes) -> Bytes {
+    entry.slice(entry.len().min(DUE.len() + TIME_BYTES)..)
+}
+
+/// Returns the bucket of `keys` if this node applies the rules to them.
+fn own_bucket(buckets: &Buckets, assignment: &Assignment, keys: &ShardSegment) -> Option<BucketId> {
+    let bucket = buckets.get(&bucket_of(&keys.routing)?)?;
+    assignment.is_responsible(keys.partition, bucket.n).then_some(bucket.id)
+}
+
+/// Returns whether this node applies the rules to an entry of the schedule.
+fn is_own(buckets: &Buckets, assignment: &Assignment, entry: &Bytes) -> bool {
+    let keys = keys_named(assignment.layout(), &name_in(entry));
+    keys.is_some_and(|keys| own_bucket(buckets, assignment, &keys).is_some())
+}
 
 /// Returns the keys that a name stands for.
 fn keys_named(layout: &Layout, name: &Bytes) -> Option<ShardSegment> {
@@ -79,7 +102,14 @@ struct LifecycleWorker {
     gc: GarbageCollector,
     day: Duration,
     /// The buckets with rules, as of the start of the pass.
-    buckets: Arc<BTreeMap<BucketId, Arc<BucketRecord>>>,
+    buckets: Arc<Buckets>,
+    due: DueKeys,
+    /// The time at which existing keys were last scheduled. A new rule can make a key due in the
+    /// distant past, but the worker is not late for that.
+    scheduled_at: Monotonic,
+    /// The start of the pass that is running.
+    pass_started: Option<Monotonic>,
+    next_pass: Monotonic,
 }
 
 impl GarbageCollector {
@@ -88,20 +118,54 @@ impl GarbageCollector {
         let step: Step<LifecycleWorker> = |worker| worker.step().map(Some).boxed();
         // Run the first pass early, so that a node that restarts frequently still applies the rules.
         let first = (day / PASSES_PER_DAY / PASSES_PER_DAY).max(PAUSE_MIN);
-        let worker = LifecycleWorker { gc: self.clone(), day, buckets: Arc::default() };
+        let worker = LifecycleWorker { gc: self.clone(), day, buckets: Arc::default(), due: DueKeys::new(DUE, DUE), scheduled_at: self.catalog.monotonic(), pass_started: None, next_pass: self.catalog.monotonic() };
         Worker::new("lifecycle", NextStep::after(first), worker, step)
     }
 }
 
 impl LifecycleWorker {
     async fn step(&mut self) -> NextStep {
-        let result = Box::pin(self.run_pass()).await;
-        if let Err(error) = &result {
-            log::warn!(%error, "lifecycle pass failed and will be retried");
+        let (started, mut result) = (self.gc.catalog.monotonic(), Ok(()));
+        if self.next_pass <= started {
+            self.pass_started = Some(started);
+            result = Box::pin(self.run_pass()).await;
+            (self.pass_started, self.due) = (None, DueKeys::new(DUE, DUE));
+            if let Err(error) = &result {
+                log::warn!(%error, "lifecycle pass failed and will be retried");
+            }
+            if result.is_err() || self.unscheduled().is_empty() {
+                self.next_pass = started + self.day / PASSES_PER_DAY;
+            }
         }
-        let is_unfinished = result.is_ok() && !self.unscheduled().is_empty();
-        let pause = if is_unfinished { Duration::ZERO } else { self.day / PASSES_PER_DAY };
+        self.report_backlog().await;
+        let pause = self.next_pass.since(self.gc.catalog.monotonic());
+        // A count would clear the error of a failed pass from the status of the worker.
+        let pause = if result.is_ok() { pause.min(COUNT_INTERVAL) } else { pause };
         NextStep::after(pause.max(PAUSE_MIN)).with_error_of(&result)
+    }
+
+    /// Counts the keys that have become due since the last call, and reports the backlog.
+    async fn report_backlog(&mut self) {
+        let (catalog, buckets) = (&self.gc.catalog, &self.buckets);
+        let now = catalog.coordinator.context().confirmed_time().get().0;
+        if !buckets.is_empty()
+            && let Ok(assignment) = catalog.assignment()
+        {
+            let is_own = |entry: &Bytes| is_own(buckets, &assignment, entry);
+            if let Err(error) = self.due.count_until(catalog, now, &is_own).await {
+                log::debug!(%error, "failed to count the keys that are due");
+            }
+        }
+        let since = |time| catalog.monotonic().since(time);
+        // The changed keys that a pass must schedule have been due since its start.
+        let pass_age = self.pass_started.map(since).unwrap_or_default();
+        let report = BacklogReport {
+            size: self.due.size,
+            age: self.due.age(now).min(since(self.scheduled_at)).max(pass_age),
+            tolerated_age: (self.day / PASSES_PER_DAY).max(PAUSE_MIN) * 2,
+            is_saturated: false,
+        };
+        catalog.report_due_keys(Schedule::Rules, report);
     }
 
     async fn run_pass(&mut self) -> Result<(), CatalogError> {
@@ -114,6 +178,7 @@ impl LifecycleWorker {
         let (deadline, mut result) = (self.gc.catalog.monotonic() + SCHEDULING_TIME_MAX, Ok(()));
         for (bucket, rules) in self.unscheduled() {
             result = result.and(self.schedule_existing(bucket, rules, deadline).await);
+            self.scheduled_at = self.gc.catalog.monotonic();
         }
         result = result.and(self.schedule_changed().await);
         result.and(Box::pin(self.apply_due()).await)
@@ -203,8 +268,8 @@ impl LifecycleWorker {
         Ok(())
     }
 
-    async fn schedule_changed(&self) -> Result<(), CatalogError> {
-        let mut cursor = IndexCursor::new(KeyRange::prefix(CHANGED_KEYS), Pace::HALF);
+    async fn schedule_changed(&mut self) -> Result<(), CatalogError> {
+        let mut cursor = IndexCursor::new(KeyRange::prefix(CHANGED_KEYS), PACE);
         while let Some(page) = cursor.next_page(&self.gc.catalog).await? {
             let (mut names, mut batch) = (BTreeSet::new(), Batch::new());
             for (key, _) in page {
@@ -213,6 +278,7 @@ impl LifecycleWorker {
                 batch.delete(Family::Local, key);
             }
             self.schedule(names, batch).await?;
+            self.report_backlog().await;
         }
         Ok(())
     }
@@ -242,32 +308,44 @@ impl LifecycleWorker {
     }
 
     /// Applies the rules to the due keys for which this node is responsible.
-    async fn apply_due(&self) -> Result<(), CatalogError> {
-        let (catalog, mut obstacles) = (&self.gc.catalog, Obstacles::default());
+    async fn apply_due(&mut self) -> Result<(), CatalogError> {
+        self.due = DueKeys::new(DUE, DUE);
+        self.report_backlog().await;
+        let (catalog, mut obstacles) = (&self.gc.catalog.clone(), Obstacles::default());
+        let has_work = self.due.size > 0;
         let now = catalog.coordinator.context().confirmed_time().get().0;
         let end = [DUE, &now.saturating_add(1).to_be_bytes()].concat();
         let mut cursor =
-            IndexCursor::new(KeyRange { start: DUE.to_vec(), end: Some(end) }, Pace::FULL);
+            IndexCursor::new(KeyRange { start: DUE.to_vec(), end: Some(end) }, PACE);
         while let Some(page) = cursor.next_page(catalog).await? {
-            let names: BTreeSet<Bytes> = page
-                .iter()
-                .filter_map(|(key, _)| key.get(DUE.len() + TIME_BYTES..))
-                .map(Bytes::copy_from_slice)
-                .collect();
+            let (assignment, mut names) = (catalog.assignment()?, BTreeSet::new());
+            for (entry, _) in &page {
+                let overdue = now.saturating_sub(self.due.time_of(entry).unwrap_or(0));
+                if is_own(&self.buckets, &assignment, entry) {
+                    self.due.remove(entry);
+                } else if Duration::from_millis(overdue) < self.day {
+                    // Another node's action removes the entry, unless the entry is obsolete.
+                    continue;
+                }
+                names.insert(name_in(entry));
+            }
             let scheduled = self.schedule(names, Batch::new()).await?;
-            let assignment = catalog.assignment()?;
             let mut by_bucket: BTreeMap<BucketId, [Vec<ShardSegment>; 2]> = BTreeMap::new();
             for (keys, due) in scheduled {
-                let bucket = bucket_of(&keys.routing).and_then(|id| self.buckets.get(&id));
-                let own = bucket.filter(|it| assignment.is_responsible(keys.partition, it.n));
-                let Some(bucket) = own else { continue };
-                let [versions, uploads] = by_bucket.entry(bucket.id).or_default();
+                let Some(bucket) = own_bucket(&self.buckets, &assignment, &keys) else { continue };
+                let [versions, uploads] = by_bucket.entry(bucket).or_default();
                 versions.extend((due.versions <= now).then(|| keys.clone()));
                 uploads.extend((due.uploads <= now).then_some(keys));
             }
             for (bucket, keys) in by_bucket {
                 Box::pin(self.gc.apply_rules(bucket, keys, self.day, &mut obstacles)).await;
             }
+            self.report_backlog().await;
+        }
+        if has_work {
+            // Only the keys that the actions have not changed may remain in the backlog.
+            catalog.await_announced().await;
+            self.schedule_changed().await?;
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
 //! The pack collector, a background worker that frees unreferenced packs and repacks sparse ones.
-//! Each step reviews at most one pack. The [packing module](crate::pack) lists the
+//! Each step reviews a few packs together. The [packing module](crate::pack) lists the
 //! invariants and failure cases.
 
 use std::sync::Arc;
@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::join_all;
 
 use crate::error::CatalogError;
-use crate::jobs::{Assignment, NEVER, PageSummary, earliest};
+use crate::jobs::{Assignment, NEVER, Pace, PageSummary, earliest};
 use crate::pack::{
     DEAD_BYTES, NoteState, PACKING_FAILURES, PACKS_FREED, PACKS_REPACKED, PackIndex, PackMember,
     PackNote, PackNotes, PackRef, ReviewDelays, member_partitions,
@@ -20,7 +21,7 @@ use crate::service::ReplicationParams;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
 use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::env::{Monotonic, NextStep, Step, Worker, log, probe};
+use quorate_base::env::{Backlog, Monotonic, NextStep, Step, Worker, log, probe};
 use quorate_base::ring::Reassignment;
 use quorate_base::types::ExtentId;
 use quorate_blob::{ExtentRow, ExtentState, ObjectName, extent_row};
@@ -37,8 +38,11 @@ const PAGE_NOTES: usize = 256;
 /// The bounds of the pause between passes, which is a tenth of the read grace period.
 const PASS_PAUSE_MIN: Duration = Duration::from_millis(500);
 const PASS_PAUSE_MAX: Duration = Duration::from_secs(60);
-/// The pause after a page, which limits the time spent reading notes.
-const PAGE_PAUSE: Duration = Duration::from_millis(20);
+/// The number of packs that one step reviews, and the number of pages in which it looks for them.
+const PACKS_PER_STEP: usize = 4;
+const PAGES_PER_STEP: usize = 8;
+/// The shortest pause after a step, which limits the time spent reading notes.
+const STEP_PAUSE: Duration = Duration::from_millis(20);
 
 /// The result of a review.
 enum Verdict {
@@ -259,14 +263,15 @@ impl GarbageCollector {
 
 impl PackCollector {
     async fn step(&mut self) -> NextStep {
-        let from = std::mem::take(&mut self.from);
-        let result = Box::pin(self.process_page(from)).await;
+        let (started, from) = (self.gc.catalog.monotonic(), std::mem::take(&mut self.from));
+        let result = Box::pin(self.review_next(from)).await;
         if let Err(error) = &result {
             log::debug!(%error, "the review of a pack failed and will be retried");
             PACKING_FAILURES.inc();
         }
         if !self.from.is_empty() {
-            return NextStep::after(PAGE_PAUSE + self.gc.catalog.pause_for_clients())
+            let pause = self.gc.catalog.pause_after(Pace::of(Backlog::Packing), started);
+return NextStep::after(STEP_PAUSE + pause)
                 .with_error_of(&result);
         }
         self.reviewed = None;
@@ -294,17 +299,39 @@ impl PackCollector {
         }
     }
 
-    /// Reviews the next due pack in the first due page from `from` on, and advances the pass.
-    async fn process_page(&mut self, from: Vec<u8>) -> Result<(), CatalogError> {
+    /// Reviews the next due packs from `from` on, and advances the pass.
+    async fn review_next(&mut self, mut from: Vec<u8>) -> Result<(), CatalogError> {
         let Ok(assignment) = self.gc.catalog.assignment() else { return Ok(()) };
         let delays = self.delays(&assignment).await;
         let agenda = &self.gc.catalog.jobs.pack_notes;
         if from.is_empty() && agenda.collect_changes() {
             self.gc.catalog.await_announced().await;
         }
-        let Some(page) = agenda.next_due(from, delays.now) else { return Ok(()) };
+        let mut selected = Vec::new();
+        for _ in 0..PAGES_PER_STEP {
+            from = self.select_due(from, &assignment, delays, &mut selected).await?;
+            if from.is_empty() || selected.len() == PACKS_PER_STEP {
+                break;
+            }
+        }
+        self.from = from;
+        let reviews: Vec<_> = selected.iter().map(|notes| self.gc.review(notes, &delays)).collect();
+        join_all(reviews).await.into_iter().collect()
+    }
+
+    /// Adds the due packs of the first due page from `from` on to `selected`, as far as they fit.
+    /// Returns the key at which the pass continues, which is empty at its end.
+    async fn select_due(
+        &mut self,
+        from: Vec<u8>,
+        assignment: &Assignment,
+        delays: ReviewDelays,
+        selected: &mut Vec<PackNotes>,
+    ) -> Result<Vec<u8>, CatalogError> {
+        let agenda = &self.gc.catalog.jobs.pack_notes;
+        let Some(page) = agenda.next_due(from, delays.now) else { return Ok(Vec::new()) };
         let (packs, next) = self.gc.read_notes(page.clone()).await?;
-        let (mut summary, mut first_due) = (PageSummary { due: NEVER, amount: 0 }, None);
+        let mut summary = PageSummary { due: NEVER, amount: 0 };
         for notes in &packs {
             let PackNote { pack, object, n, dead, .. } = &notes.summary;
             let rank = assignment.rank(object_row_of(object).partition(assignment.layout()), *n);
@@ -313,17 +340,13 @@ impl PackCollector {
             if rank == 0 {
                 summary.amount = summary.amount.saturating_add(*dead);
             }
-            if due <= delays.now && Some(pack.id) > self.reviewed {
-                first_due.get_or_insert(notes);
+            if due <= delays.now && Some(pack.id) > self.reviewed && selected.len() < PACKS_PER_STEP {
+                self.reviewed = Some(pack.id);
+                selected.push(notes.clone());
             }
         }
         agenda.record_page(&page.start, next.as_deref(), packs.first().map(|_| summary));
-        self.from = page.start;
-        let Some(notes) = first_due else {
-            self.from.push(0);
-            return Ok(());
-        };
-        self.reviewed = Some(notes.summary.pack.id);
-        self.gc.review(notes, &delays).await
+        let may_have_more = selected.len() == PACKS_PER_STEP;
+        Ok(if may_have_more { page.start } else { [&page.start[..], &[0]].concat() })
     }
 }

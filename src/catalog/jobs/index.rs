@@ -13,7 +13,7 @@ use crate::error::CatalogError;
 use crate::rows::ObjectRow;
 use crate::service::Catalog;
 use quorate_base::codec::decode_message;
-use quorate_base::env::log;
+use quorate_base::env::{BacklogReport, log};
 use quorate_base::types::{BucketId, ByteCount};
 use quorate_cluster::tables::{Change, NodeContext, ReplicationError, RowKey};
 use quorate_registry::bucket_of;
@@ -66,6 +66,8 @@ pub(crate) struct JobIndex {
     pub(crate) has_manifests: AtomicBool,
     /// The buckets whose changes are recorded for the lifecycle worker.
     pub(crate) rules: RwLock<BTreeMap<BucketId, WatchedRules>>,
+    /// The last report of each [`Schedule`](super::Schedule).
+    pub(super) due_keys: Mutex<[BacklogReport; 2]>,
     pub(crate) garbage: Agenda,
     pub(crate) pack_notes: Agenda,
 }
@@ -81,6 +83,7 @@ impl JobIndex {
             changed_bodies: Mutex::default(),
             has_manifests: AtomicBool::new(true),
             rules: RwLock::default(),
+            due_keys: Mutex::default(),
             garbage: Agenda::new(KeyRange { start: Vec::new(), end: Some(first_note.to_vec()) }),
             pack_notes: Agenda::new(KeyRange { start: first_note.to_vec(), end: None }),
         }

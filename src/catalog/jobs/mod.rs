@@ -22,6 +22,7 @@ mod agenda;
 mod assignment;
 mod bodies;
 mod cursor;
+mod due;
 mod entries;
 mod form;
 mod index;
@@ -35,6 +36,7 @@ pub use pace::Pace;
 
 pub(super) use agenda::{NEVER, PageSummary, earliest};
 pub(super) use cursor::{IndexCursor, IndexEntry, RowCursor};
+pub(super) use due::{DueKeys, Schedule};
 pub(super) use entries::{
     CHANGED_KEYS, CHECKED_EXTENTS, SHARD_BYTES, UNCHECKED_EXTENTS, UNCHECKED_MANIFESTS, key_stem,
     mixed_manifests, row_of_entry,

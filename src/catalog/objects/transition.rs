@@ -30,7 +30,7 @@ use crate::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
 use crate::service::Catalog;
 use crate::versions::ListedVersion;
 use quorate_base::causality::HybridTime;
-use quorate_base::env::{UnixMillis, deadline_in, probe};
+use quorate_base::env::{Backlog, UnixMillis, deadline_in, probe};
 use quorate_base::types::{Code, ExponentialBackoff, Key, Medium};
 use quorate_blob::{BlobWriteParams, CHUNK_BYTES, ExtentRef, Share};
 use quorate_cluster::tables::{Outcome, ReadDetail};
@@ -41,14 +41,11 @@ use quorate_registry::settings::StorageClass;
 /// too long ago.
 const BATCH_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The timeout and the polling interval for waiting until every node of a new extent has stored its
-/// share, which is a full replica or one fragment.
+/// The timeout and the polling intervals for waiting until every node of a new extent has stored its
+/// share, which is a full replica or one fragment. The last share normally takes one more fsync.
 const SHARE_TIMEOUT: Duration = Duration::from_secs(30);
-const SHARE_POLL_INTERVAL: Duration = Duration::from_millis(250);
-
-/// The first polling interval for a replicated extent. Small bodies are copied one by one, so the
-/// full interval would dominate their cost.
-const REPLICA_POLL_INTERVAL: Duration = Duration::from_millis(5);
+const SHARE_POLLS: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_millis(5), Duration::from_millis(250));
 
 /// The object version whose body is replaced.
 #[derive(Clone, Copy)]
@@ -154,8 +151,11 @@ impl Catalog {
             if !needs_rewrite(extent, count, params) {
                 continue;
             }
-            if moved && clock.monotonic() >= deadline {
-                break;
+            if moved {
+                if clock.monotonic() >= deadline {
+                    break;
+                }
+                clock.sleep(self.pacer().pause_for(Backlog::Lifecycle)).await;
             }
             let code = code_of_copy(extent, count, params.code);
             let copy =
@@ -183,8 +183,6 @@ impl Catalog {
         let mut old = self.blobs.reader().read(&[extent], n, 0..extent.length);
         while let Some(piece) = old.next().await {
             writer.push(piece?).await?;
-            let pause = u64::from(self.coordinator.replica().pause_millis());
-            self.coordinator.context().clock.sleep(Duration::from_millis(pause)).await;
         }
         let new = match writer.finish().await?[..] {
             [new] if new.length == extent.length => new,
@@ -211,7 +209,6 @@ impl Catalog {
         let clock = &self.coordinator.context().clock;
         let deadline = deadline_in(&**clock, SHARE_TIMEOUT);
         let routing = Bytes::copy_from_slice(extent.id.as_bytes());
-        let first = if extent.code.is_some() { SHARE_POLL_INTERVAL } else { REPLICA_POLL_INTERVAL };
         let mut polls = 0;
         loop {
             let shares = self.blobs.prober().shares(extent, &routing, n).await?;
@@ -224,7 +221,7 @@ impl Catalog {
             if clock.monotonic() >= deadline {
                 return Err(unavailable_error("a replica has not yet stored its share"));
             }
-            clock.sleep(ExponentialBackoff::new(first, SHARE_POLL_INTERVAL).delay(polls)).await;
+            clock.sleep(SHARE_POLLS.delay(polls)).await;
             polls += 1;
         }
     }

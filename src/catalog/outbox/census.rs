@@ -19,7 +19,7 @@ use crate::outbox_index::{IndexEntry, LaneId, read_page, whole_index};
 use crate::outbox_state::{SubscriptionBacklog, TargetBacklog};
 use crate::service::Catalog;
 use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::env::{NextStep, Step, UnixMillis, Worker};
+use quorate_base::env::{Backlog, BacklogReport, NextStep, Step, UnixMillis, Worker};
 use quorate_base::ring::Partition;
 use quorate_base::types::NodeId;
 use quorate_cluster::membership::{Gossip, Liveness, facts};
@@ -40,6 +40,8 @@ const PAGE_ROWS: usize = 4096;
 const OVERDUE_MILLIS: u64 = 1_000;
 /// The age in milliseconds at which a replica reports a change to the responsible node.
 const REPORT_MILLIS: u64 = 5_000;
+/// The age of a pending change that a few retries explain.
+const TOLERATED_AGE: Duration = Duration::from_secs(30);
 /// The maximum number of rows of one lane that a census reports to one node.
 pub(super) const REPORTED_ROWS_MAX: usize = 32;
 /// The maximum number of backlogs that a node publishes, and the length of their error texts.
@@ -291,6 +293,7 @@ impl Census {
         state.local_backlogs.store(Arc::new(local));
         let mut own = by_target(own);
         self.update_gauges(&own, now);
+        self.report_backlog(&own, now);
         own.retain(|backlog| is_overdue(backlog.oldest, now));
         own.sort_by_key(|backlog| std::cmp::Reverse(backlog.pending));
         own.truncate(PUBLISHED_MAX);
@@ -300,6 +303,18 @@ impl Census {
             self.published = fact;
         }
         self.apply_limits(own);
+    }
+
+    fn report_backlog(&self, backlogs: &[TargetBacklog], now: UnixMillis) {
+        let oldest = backlogs.iter().map(|backlog| backlog.oldest).min().unwrap_or(now);
+        let report = BacklogReport {
+            size: backlogs.iter().map(|backlog| backlog.pending).sum(),
+            age: Duration::from_millis(now.0.saturating_sub(oldest.0)),
+            tolerated_age: TOLERATED_AGE,
+            // The targets set the pace. Only a target's own limit may hold up writers.
+            is_saturated: false,
+        };
+        self.catalog.pacer().report(Backlog::Outbox, report);
     }
 
     fn update_gauges(&mut self, backlogs: &[TargetBacklog], now: UnixMillis) {

@@ -46,8 +46,9 @@ const MAIL_INTERVAL: Duration = Duration::from_millis(25);
 /// The number of times that a fresh row is read again while its write is not decided.
 const SETTLE_ATTEMPTS: u8 = 8;
 /// The maximum number of acknowledgements in flight. They do not count as keys, because a batch
-/// must start at once.
-const CONCURRENT_ACKNOWLEDGEMENTS: usize = 2 * BATCH_KEYS;
+/// must start at once. Each takes as long as a client's write, so the lane keeps up with about this
+/// many writers.
+const CONCURRENT_ACKNOWLEDGEMENTS: usize = 8 * BATCH_KEYS;
 /// The number of consecutive failures after which the lane pauses.
 const FAILURES_PER_PAUSE: u32 = 32;
 /// The lengths of consecutive pauses after failures.

@@ -27,9 +27,17 @@ use quorate_registry::settings::StorageClass;
 use super::index::{IndexEntry, PackIndex, is_beyond, key_bounds};
 
 /// The number of members that are read or updated concurrently.
-pub(super) const CONCURRENT_MEMBERS: usize = 8;
+pub(super) const CONCURRENT_MEMBERS: usize = 64;
+/// The number of members that are tried first, because their result may make the others needless.
+pub(super) const SAMPLED_MEMBERS: usize = 8;
 /// The number of rows requested per scan.
 const PAGE_ROWS: usize = 1_024;
+
+/// Divides the members of a pack into a small sample, followed by full groups.
+pub(super) fn sample_first<T>(members: &[T]) -> Vec<&[T]> {
+    let (sample, rest) = members.split_at(members.len().min(SAMPLED_MEMBERS));
+    std::iter::once(sample).chain(rest.chunks(CONCURRENT_MEMBERS)).collect()
+}
 
 /// An object version and the body that it referenced when it was read.
 #[derive(Clone, Debug)]
@@ -145,7 +153,6 @@ impl Catalog {
         for entries in entries[..asked.min(entries.len())].chunks(CONCURRENT_MEMBERS) {
             let reads: Vec<_> = entries.iter().map(|entry| self.live_member(pack, entry)).collect();
             live.extend(try_join_all(reads).await?.into_iter().flatten());
-            self.yield_to_clients().await;
         }
         Ok(live)
     }
@@ -160,7 +167,7 @@ impl Catalog {
         let Ok(Some(index)) = self.read_pack_index(pack).await else {
             return Ok(!self.scan_for_members(pack, name, 1).await?.entries.is_empty());
         };
-        for entries in index.entries.chunks(CONCURRENT_MEMBERS) {
+        for entries in sample_first(&index.entries) {
             if !self.live_members(pack, entries).await?.is_empty() {
                 return Ok(true);
             }

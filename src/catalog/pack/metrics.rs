@@ -18,7 +18,7 @@ pub(super) static PACKED_BYTES: LazyLock<IntCounter> = LazyLock::new(|| {
     metrics::counter("quorate_packed_bytes_total", help)
 });
 pub(super) static PENDING_BYTES: LazyLock<IntGauge> = LazyLock::new(|| {
-    let help = "Bytes of small objects that this node has yet to pack, as of its last scan.";
+    let help = "Bytes of small objects that this node has yet to pack.";
     metrics::gauge("quorate_packing_pending_bytes", help)
 });
 pub(crate) static PACKING_FAILURES: LazyLock<IntCounter> = LazyLock::new(|| {

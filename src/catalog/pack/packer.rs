@@ -1,5 +1,8 @@
 //! The packer, a background worker. Each round visits the segments whose unpacked bodies have changed
 //! or come of age. Each step reads one page of the job index or writes one pack.
+//!
+//! A round is due one interval after the start of the previous round. The age of the backlog counts
+//! from that time, so bodies that are too few for a pack never make the backlog late.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,21 +17,30 @@ use crate::jobs::{Follower, FormWatch, Pace, RowKind, stripe_bytes};
 use crate::messages::{CatalogReply, CatalogRequest};
 use crate::pack_state::{PackSettings, PackingStatus};
 use crate::service::Catalog;
-use quorate_base::env::{NextStep, Step, Worker, log};
+use quorate_base::env::mutation::has_bug;
+use quorate_base::env::{Backlog, BacklogReport, Monotonic, NextStep, Step, Worker, log};
 use quorate_base::ring::ShardSegment;
 use quorate_base::types::{BucketId, Code};
 use quorate_cluster::membership::facts;
 use quorate_cluster::tables::{Repair, TableId};
+use quorate_registry::settings::StorageAmount;
 use quorate_registry::{BucketRecord, bucket_of, call_peer, shards};
 
 use super::members::PackMember;
 use super::metrics::{PACKED_BYTES, PACKING_FAILURES, PENDING_BYTES, register};
 use super::scan::{PackCodes, SegmentScan, qualifies};
 
-/// The bounds of the pause between two rounds, which is a quarter of the age at which objects are
+/// The bounds of the interval between two rounds, which is a quarter of the age at which objects are
 /// packed.
-const ROUND_PAUSE_MIN: Duration = Duration::from_secs(1);
-const ROUND_PAUSE_MAX: Duration = Duration::from_secs(600);
+const ROUND_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const ROUND_INTERVAL_MAX: Duration = Duration::from_secs(600);
+/// The intervals at which the backlog is counted during a round and between rounds.
+const BUSY_COUNT_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_COUNT_INTERVAL: Duration = Duration::from_secs(10);
+/// The time that a round may take, if the interval between rounds is shorter.
+const TOLERATED_AGE_MIN: Duration = Duration::from_secs(10);
+/// The time after a lifecycle transition for which clients are not blamed for the backlog.
+const TRANSITION_EFFECT: Duration = Duration::from_secs(60);
 /// The number of failed packs after which a scan ends.
 const FAILURES_PER_SCAN: u32 = 3;
 /// The number of consecutive failed scans after which packing counts as stalled.
@@ -40,7 +52,7 @@ struct LastScan {
     codes: Arc<PackCodes>,
     /// The time until which only a write makes another scan necessary.
     due: u64,
-    pending_bytes: u64,
+    pending: StorageAmount,
     wait_reason: Option<String>,
     /// The number of consecutive scans in which a pack failed.
     failed_scans: u32,
@@ -56,6 +68,14 @@ struct Packer {
     /// The segments that remain in this round, apart from the one in `scan`.
     round: VecDeque<ShardSegment>,
     scan: Option<SegmentScan>,
+    /// The segments whose totals may be changing: those of this round, or those just written to.
+    changing: Vec<ShardSegment>,
+    next_count: Monotonic,
+    next_round: Monotonic,
+    /// The time at which the first round was due that has not finished its work.
+    due_since: Option<Monotonic>,
+    /// Whether the last pack was written, and mostly waited for the quorums that clients also need.
+    lacks_only_time: bool,
     /// The value of [`facts::PACKING_STALLED`] that was published last.
     published: Option<String>,
 }
@@ -73,10 +93,15 @@ impl Catalog {
             segments: BTreeMap::new(),
             round: VecDeque::new(),
             scan: None,
+            changing: Vec::new(),
+            next_count: self.monotonic(),
+            next_round: self.monotonic(),
+            due_since: None,
+            lacks_only_time: false,
             published: None,
         };
         let step: Step<Packer> = |packer| packer.step().map(Some).boxed();
-        Worker::new("packer", NextStep::after(ROUND_PAUSE_MIN), state, step)
+        Worker::new("packer", NextStep::after(ROUND_INTERVAL_MIN), state, step)
             .counting("bytes", || PACKED_BYTES.get())
     }
 
@@ -122,34 +147,49 @@ impl Catalog {
 }
 
 impl Packer {
+    fn interval(&self) -> Duration {
+        (self.settings.age / 4).clamp(ROUND_INTERVAL_MIN, ROUND_INTERVAL_MAX)
+    }
+
     async fn step(&mut self) -> NextStep {
-        let (started, mut pace) = (self.catalog.monotonic(), Pace::TENTH);
-        let result = if let Some(mut scan) = self.scan.take() {
-            let result = match scan.planned.pop_front() {
-                Some(pack) => {
-                    // The write of a pack paces itself.
-                    pace = Pace::FULL;
-                    Box::pin(self.write(&mut scan, pack)).await
-                }
+        let started = self.catalog.monotonic();
+        // The pause after a pack also covers the few short reads that led to the pack.
+        let mut has_worked = false;
+        let mut result = if let Some(mut scan) = self.scan.take() {
+            let pack = scan.planned.pop_front();
+            has_worked = pack.is_some() || scan.cursor.as_ref().is_some_and(|it| !it.1.is_empty());
+            let result = match pack {
+                Some(pack) => Box::pin(self.write(&mut scan, pack)).await,
                 None => self.catalog.scan_page(&mut scan, &self.settings).await,
             };
             self.continue_scan(scan, result)
         } else if let Some(segment) = self.round.pop_front() {
             self.begin_scan(segment).await
         } else {
-            pace = Pace::FULL;
-            self.begin_round().await
+            let result = self.collect_changes().await;
+            self.begin_round_if_due();
+            result
         };
-        let mut pause = Duration::from_millis(1) + self.catalog.pause_after(pace, started);
-        if self.scan.is_none() && self.round.is_empty() {
-            self.report();
-            pause += (self.settings.age / 4).clamp(ROUND_PAUSE_MIN, ROUND_PAUSE_MAX);
+        let is_idle = self.scan.is_none() && self.round.is_empty();
+        if is_idle {
+            self.end_round();
+        }
+        if is_idle || self.next_count <= self.catalog.monotonic() {
+            result = result.and(self.count_pending().await);
+            self.report_backlog();
+        }
+        let mut pause = Duration::from_millis(1);
+        if is_idle {
+            self.changing.clear();
+            pause += self.next_round.since(self.catalog.monotonic()).min(IDLE_COUNT_INTERVAL);
+        } else if has_worked {
+            pause += self.catalog.pause_after(Pace::of(Backlog::Packing), started);
         }
         NextStep::after(pause).with_error_of(&result)
     }
 
-    /// Queues each segment that may have work.
-    async fn begin_round(&mut self) -> Result<(), CatalogError> {
+    /// Makes each segment due that may have new work.
+    async fn collect_changes(&mut self) -> Result<(), CatalogError> {
         let catalog = &self.catalog;
         let Ok(assignment) = catalog.assignment() else { return Ok(()) };
         self.watch
@@ -174,16 +214,28 @@ impl Packer {
                 let known = before
                     .remove(&segment)
                     .unwrap_or_else(|| LastScan { failed_scans, ..LastScan::default() });
-                let last = self.segments.entry(segment).or_insert(known);
+                let last = self.segments.entry(segment.clone()).or_insert(known);
                 if last.codes != work.policy || changes.shards.contains(&shard) {
                     last.due = 0;
+                    self.changing.push(segment);
                 }
             }
         }
-        let now = catalog.coordinator.context().time_of_day().0;
-        let due = self.segments.iter().filter(|(_, last)| last.due <= now);
-        self.round.extend(due.map(|(segment, _)| segment.clone()));
         Ok(())
+    }
+
+    fn begin_round_if_due(&mut self) {
+        let started = self.catalog.monotonic();
+        if started < self.next_round {
+            return;
+        }
+        self.due_since.get_or_insert(self.next_round);
+        self.next_round = started + self.interval();
+        self.next_count = started + BUSY_COUNT_INTERVAL;
+        let now = self.catalog.coordinator.context().time_of_day().0;
+        let due = self.segments.iter().filter(|(_, last)| last.due <= now);
+        self.changing = due.map(|(segment, _)| segment.clone()).collect();
+        self.round = self.changing.clone().into();
     }
 
     /// Starts the scan of a segment if its totals show that a pack can be written.
@@ -191,7 +243,6 @@ impl Packer {
         let Some(work) = self.watch.work_of(&self.catalog, &segment.routing) else { return Ok(()) };
         let (totals, codes) = (self.catalog.totals_of(&segment).await?, Arc::clone(&work.policy));
         let mut scan = SegmentScan::new(segment, work);
-        scan.pending_bytes = totals.of(|form| qualifies(&codes, form)).bytes;
         let fills_stripe = |code: &Code| {
             let pending =
                 totals.of(|it| codes.get(&it.class) == Some(code) && it.is_packable(*code));
@@ -214,10 +265,11 @@ impl Packer {
 
     /// Writes a planned pack, unless the bucket or the cluster no longer permits it.
     async fn write(
-        &self,
+        &mut self,
         scan: &mut SegmentScan,
         (code, members): (Code, Vec<PackMember>),
     ) -> Result<(), CatalogError> {
+        self.lacks_only_time = false;
         let (catalog, assignment) = (&self.catalog, self.catalog.assignment()?);
         let bucket = catalog.registry.bucket_by_id(scan.work.bucket.id).filter(|bucket| {
             catalog.pack_codes(assignment.layout(), bucket) == *scan.work.policy
@@ -231,8 +283,13 @@ impl Packer {
             scan.wait_reason = Some(reason);
             return Ok(());
         }
+        let (started, storing_before) = (catalog.monotonic(), *catalog.packing.storing_time.lock());
         let moved = catalog.pack_bodies(&bucket, (&scan.segment.routing, code), &members).await?;
-        scan.pending_bytes = scan.pending_bytes.saturating_sub(moved.bytes);
+        let storing = catalog.packing.storing_time.lock().saturating_sub(storing_before);
+        let is_held_up = storing * 2 > catalog.monotonic().since(started)
+            || !assignment.down().is_empty();
+        self.lacks_only_time =
+            moved.objects > 0 && (!is_held_up || has_bug("slow-peer-saturates-packer"));
         if moved.objects < members.len() as u64 {
             scan.due = 0;
         }
@@ -259,25 +316,54 @@ impl Packer {
         *last = LastScan {
             codes: scan.work.policy,
             due: if scan.wait_reason.is_some() { 0 } else { scan.due },
-            pending_bytes: scan.pending_bytes,
+            pending: last.pending,
             wait_reason: scan.wait_reason,
             failed_scans: if scan.failures > 0 { last.failed_scans.saturating_add(1) } else { 0 },
         };
         result
     }
 
-    /// Updates the status, the metrics and the gossip fact behind the health warning.
-    fn report(&mut self) {
-        let (mut pending, mut reasons, mut stalled) = (0_u64, BTreeMap::new(), None);
+    /// Reads the totals of the changing segments. This takes at most a tenth of a long round.
+    async fn count_pending(&mut self) -> Result<(), CatalogError> {
+        let started = self.catalog.monotonic();
+        for segment in &self.changing {
+            let work = self.watch.work_of(&self.catalog, &segment.routing);
+            let (Some(work), Some(last)) = (work, self.segments.get_mut(segment)) else { continue };
+            let totals = self.catalog.totals_of(segment).await?;
+            last.pending = totals.of(|form| qualifies(&work.policy, form));
+        }
+        let took = self.catalog.monotonic().since(started);
+        self.next_count = started + BUSY_COUNT_INTERVAL.max(took * 10);
+        Ok(())
+    }
+
+    fn report_backlog(&self) {
+        let now = self.catalog.monotonic();
+        let pending: StorageAmount = self.segments.values().map(|last| last.pending).sum();
+        PENDING_BYTES.set(i64::try_from(pending.bytes).unwrap_or(i64::MAX));
+        let last_transition = *self.catalog.packing.last_transition.lock();
+        let report = BacklogReport {
+            size: pending.objects,
+            age: now.since(self.due_since.unwrap_or(self.next_round)),
+            tolerated_age: self.interval().max(TOLERATED_AGE_MIN),
+            is_saturated: self.lacks_only_time
+                && self.segments.values().all(|last| last.wait_reason.is_none())
+                && last_transition.is_none_or(|at| now.since(at) >= TRANSITION_EFFECT),
+        };
+        self.catalog.pacer().report(Backlog::Packing, report);
+    }
+
+    /// Updates the status and the gossip fact behind the health warning.
+    fn end_round(&mut self) {
+        let (mut reasons, mut stalled) = (BTreeMap::new(), None);
         for (segment, last) in &self.segments {
-            pending = pending.saturating_add(last.pending_bytes);
             let Some(reason) = &last.wait_reason else { continue };
             let bucket = bucket_of(&segment.routing);
             reasons.extend(bucket.map(|bucket| (bucket, reason.clone())));
             stalled = stalled.or(bucket.filter(|_| last.failed_scans >= FAILED_SCANS_STALLED));
         }
+        self.due_since.take_if(|_| reasons.is_empty());
         *self.catalog.packing.wait_reasons.lock() = Some(reasons);
-        PENDING_BYTES.set(i64::try_from(pending).unwrap_or(i64::MAX));
         let bucket = stalled.and_then(|bucket| self.catalog.registry.bucket_by_id(bucket));
         let value = bucket.map(|bucket| bucket.name.to_string()).unwrap_or_default();
         if self.published.as_ref() != Some(&value) {

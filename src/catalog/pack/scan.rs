@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 
 use crate::error::CatalogError;
 use crate::jobs::{NEVER, RowForm, ShardWork};
@@ -17,7 +18,7 @@ use quorate_cluster::tables::TableId;
 use quorate_registry::settings::StorageClass;
 
 use super::batch::Batch;
-use super::members::{PackMember, RowVersion};
+use super::members::{CONCURRENT_MEMBERS, PackMember, RowVersion};
 
 /// The code of new packs for each storage class of a bucket that is packed.
 pub(super) type PackCodes = BTreeMap<StorageClass, Code>;
@@ -38,7 +39,6 @@ pub(super) struct SegmentScan {
     pub(super) planned: VecDeque<(Code, Vec<PackMember>)>,
     /// The time at which the segment needs another scan even without a write.
     pub(super) due: u64,
-    pub(super) pending_bytes: u64,
     pub(super) wait_reason: Option<String>,
     /// The number of packs that could not be written.
     pub(super) failures: u32,
@@ -53,7 +53,6 @@ impl SegmentScan {
             open: BTreeMap::new(),
             planned: VecDeque::new(),
             due: NEVER,
-            pending_bytes: 0,
             wait_reason: None,
             failures: 0,
         }
@@ -78,12 +77,17 @@ impl Catalog {
             self.indexed_bodies(&scan.segment, &scan.work.forms, (table, &from)).await?;
         let now = self.coordinator.context().time_of_day().0;
         let age = u64::try_from(settings.age.as_millis()).unwrap_or(u64::MAX);
-        for body in bodies {
-            if now.saturating_sub(body.written) < age {
-                scan.due = scan.due.min(body.written.saturating_add(age));
-                continue;
-            }
-            let Some(record) = self.indexed_record(&body.row, &body.entry).await? else { continue };
+        let (old, young): (Vec<_>, Vec<_>) =
+            bodies.into_iter().partition(|body| now.saturating_sub(body.written) >= age);
+        scan.due = young.iter().map(|it| it.written.saturating_add(age)).fold(scan.due, u64::min);
+        let mut records = Vec::with_capacity(old.len());
+        for bodies in old.chunks(CONCURRENT_MEMBERS) {
+            let reads: Vec<_> =
+                bodies.iter().map(|body| self.indexed_record(&body.row, &body.entry)).collect();
+            records.extend(try_join_all(reads).await?);
+        }
+        for (body, record) in old.iter().zip(records) {
+            let Some(record) = record else { continue };
             let Some(RowVersion { key, version, object }) =
                 RowVersion::decode(table, &body.row.sort, &record)?
             else {

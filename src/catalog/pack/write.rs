@@ -1,9 +1,10 @@
 //! The move of bodies into a new pack, or out of a pack into extents of their own.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures_util::TryStreamExt;
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use futures_util::future::join_all;
 
 use crate::error::CatalogError;
@@ -12,8 +13,8 @@ use crate::objects::{BodySwap, extent_write_params};
 use crate::rows::{BodyLocation, PackedBody};
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::env::probe;
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::env::{Monotonic, probe};
 use quorate_base::ring::Layout;
 use quorate_base::types::{ByteCount, Code, Medium};
 use quorate_blob::{BlobWriteParams, ExtentRef};
@@ -25,7 +26,7 @@ use quorate_store::{Batch, Family};
 
 use super::batch::efficient_prefix;
 use super::index::{IndexEntry, PackIndex};
-use super::members::{CONCURRENT_MEMBERS, PackMember, PackRef};
+use super::members::{CONCURRENT_MEMBERS, PackMember, PackRef, SAMPLED_MEMBERS, sample_first};
 use super::metrics::{PACKED_BYTES, PACKED_OBJECTS, PACKS_WRITTEN};
 use super::notes::PackNote;
 
@@ -94,13 +95,10 @@ impl Catalog {
         members: &[PackMember],
     ) -> Result<StorageAmount, CatalogError> {
         let _buffer = self.packing.buffer.lock().await;
-        let mut bodies = Vec::with_capacity(members.len());
-        for members in members.chunks(CONCURRENT_MEMBERS) {
-            let loads: Vec<_> =
-                members.iter().map(|member| self.load_if_current(bucket, shard, member)).collect();
-            bodies.extend(join_all(loads).await.into_iter().flatten());
-            self.yield_to_clients().await;
-        }
+        let load = |at: usize| self.load_if_current(bucket, shard, &members[at]).boxed();
+        let loads = stream::iter(0..members.len()).map(load).buffered(CONCURRENT_MEMBERS).boxed();
+        let loaded: Vec<Option<LoadedBody>> = loads.collect().await;
+        let mut bodies: Vec<LoadedBody> = loaded.into_iter().flatten().collect();
         // A pack never mixes media, even if a class has changed its medium since the scan.
         let medium = members.first().map(|it| self.medium_of(it.class)).unwrap_or_default();
         bodies.retain(|(member, _)| self.medium_of(member.class) == medium);
@@ -176,7 +174,7 @@ impl Catalog {
     ) -> (Vec<LoadedBody>, Option<CatalogError>) {
         let (extent, n) = (pack.extent, pack.replication.n);
         // Neighbouring members share chunks, so one sequential read is cheaper than one per member.
-        let whole = match members.len() > CONCURRENT_MEMBERS {
+        let whole = match members.len() > SAMPLED_MEMBERS {
             true => self.read_range(extent, n, 0..extent.length).await.unwrap_or_default(),
             false => Bytes::new(),
         };
@@ -228,9 +226,7 @@ impl Catalog {
         let mut batch = Batch::new();
         note.store(&mut batch)?;
         self.commit_for_jobs(batch).await?;
-        let took = context.clock.monotonic().since(started);
-        let pause = self.blobs.fetcher().pause_after_copy(ByteCount(pack.length), took);
-        context.clock.sleep(pause).await;
+        self.observe_fetch_rate(pack.length, started).await;
         probe::crash_point("pack stored, records not changed");
         let first = PackedBody { pack, offset: first_offset, length: 0 };
         let moved = self.reference_pack(bucket, &members, first, params.begun).await?;
@@ -242,6 +238,14 @@ impl Catalog {
         Ok(moved)
     }
 
+    /// Waits until `repair.fetch_rate` covers the `bytes` that were copied since `started`.
+    async fn observe_fetch_rate(&self, bytes: u64, started: Monotonic) {
+        let at_rate = self.blobs.fetcher().pause_after_copy(ByteCount(bytes), Duration::ZERO);
+        let pause = at_rate.saturating_sub(self.monotonic().since(started));
+        *self.packing.storing_time.lock() += pause;
+        self.coordinator.context().clock.sleep(pause).await;
+    }
+
     /// Updates the records of `members`, whose bodies follow each other from `next.offset` on.
     async fn reference_pack(
         &self,
@@ -251,7 +255,7 @@ impl Catalog {
         begun: HybridTime,
     ) -> Result<StorageAmount, CatalogError> {
         let mut moved = StorageAmount::default();
-        for members in members.chunks(CONCURRENT_MEMBERS) {
+        for members in sample_first(members) {
             // A plan that removes nodes waits only briefly for references to extents that it makes
             // too wide.
             let placements = self.classes.placements(&*self.coordinator.layout()?);
@@ -275,7 +279,6 @@ impl Catalog {
             PACKED_OBJECTS.inc_by(amount.objects);
             PACKED_BYTES.inc_by(amount.bytes);
             moved += amount;
-            self.yield_to_clients().await;
         }
         Ok(moved)
     }
@@ -288,16 +291,15 @@ impl Catalog {
         bodies: Vec<LoadedBody>,
     ) -> Result<StorageAmount, CatalogError> {
         probe::sometimes("a body moves from a pack to its own extent");
-        let (clock, mut moved) = (&self.coordinator.context().clock, StorageAmount::default());
+        let mut moved = StorageAmount::default();
         for bodies in bodies.chunks(CONCURRENT_MEMBERS) {
-            let started = clock.monotonic();
+            let started = self.monotonic();
             let moves: Vec<_> =
                 bodies.iter().map(|body| Box::pin(self.unpack_one(bucket, level, body))).collect();
             let members: Vec<PackMember> = bodies.iter().map(|(it, _)| it.clone()).collect();
             let amount = moved_amount(&members, join_all(moves).await)?;
             moved += amount;
-            let took = clock.monotonic().since(started);
-            clock.sleep(self.blobs.fetcher().pause_after_copy(ByteCount(amount.bytes), took)).await;
+            self.observe_fetch_rate(amount.bytes, started).await;
         }
         Ok(moved)
     }
@@ -331,10 +333,13 @@ impl Catalog {
         if let Some(code) = params.code {
             self.register_code(&params.object, code).await?;
         }
-        let mut writer = self.blobs.writer(params.clone());
+        let (started, mut writer) = (self.monotonic(), self.blobs.writer(params.clone()));
         for piece in pieces {
             writer.push(piece).await?;
-            self.yield_to_clients().await;
+            if has_bug("packer-pauses-per-member") {
+                let commits = self.coordinator.replica().rows().waiting() as u64;
+                self.coordinator.context().clock.sleep(Duration::from_millis(2 * commits)).await;
+            }
         }
         let written = writer.finish().await?;
         let stored = match written[..] {
@@ -348,6 +353,7 @@ impl Catalog {
             }
             _ => Err(unavailable("too few nodes accepted the fragments of a pack".to_owned())),
         };
+        *self.packing.storing_time.lock() += self.monotonic().since(started);
         if stored.is_err() {
             self.blobs.discard(written, params);
         }

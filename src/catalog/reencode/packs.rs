@@ -36,6 +36,7 @@ impl Catalog {
             return Ok(StorageAmount::default());
         }
         probe::sometimes("a pack is re-encoded");
+        self.yield_to_clients().await;
         let is_at_risk = members.iter().all(|it| mismatch(it.class) >= Some(Mismatch::ZoneUnsafe));
         let placements = self.classes.placements(&*self.coordinator.layout()?);
         let code_of = |class| {

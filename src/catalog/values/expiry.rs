@@ -4,8 +4,8 @@
 //! schedules work: the worker reads each key like a client, and that read deletes an expired key.
 //!
 //! # Failure cases
-//! - *The first replica of a key is down, or has missed the write.* The other replicas handle the key
-//!   once it is overdue.
+//! - *The first replica of a key has missed the write.* The other replicas take over in turn once the
+//!   key is overdue.
 //! - *A deletion fails.* The entry remains, and the next full pass retries it.
 //! - *A row moves to other nodes, or its bucket is deleted.* The worker removes the stale entry.
 
@@ -18,8 +18,9 @@ use futures_util::stream::{self, StreamExt as _};
 use prometheus::IntCounter;
 
 use crate::error::CatalogError;
+use crate::jobs::{Assignment, DueKeys, Pace, Schedule};
 use crate::service::Catalog;
-use quorate_base::env::{NextStep, Step, UnixMillis, Worker, log, metrics};
+use quorate_base::env::{Backlog, BacklogReport, NextStep, Step, UnixMillis, Worker, log, metrics};
 use quorate_base::types::Key;
 use quorate_cluster::tables::{Change, ReadDetail, ReplicationError, RowKey, TableId};
 use quorate_registry::bucket_of;
@@ -42,12 +43,14 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The interval between passes over the whole index, in milliseconds. Other steps continue where the
 /// last one ended, because a seek over deleted entries is slow.
 const FULL_PASS_MILLIS: u64 = 30_000;
-/// The time after the expiry at which every replica handles a key, in milliseconds.
+/// The time for which each replica leaves an expired key to the previous one, in milliseconds.
 const OVERDUE_MILLIS: u64 = 30_000;
+/// The age at which the worker stops pausing for clients, well before another replica takes over.
+const TOLERATED_AGE: Duration = Duration::from_secs(10);
 /// The number of entries that one step handles.
-const PAGE_ENTRIES: usize = 256;
+const PAGE_ENTRIES: usize = 1_024;
 /// The number of keys that are deleted concurrently.
-const CONCURRENT_KEYS: usize = 16;
+const CONCURRENT_KEYS: usize = 64;
 
 /// Returns the index key of a row, or `None` if no value of the row expires.
 fn index_key(row: &RowKey, record: &[u8]) -> Option<Vec<u8>> {
@@ -91,6 +94,10 @@ struct Reclaimer {
     cursor: Vec<u8>,
     /// The time at which the last pass over the whole index started.
     full_pass: UnixMillis,
+    /// The due keys from the cursor on, if they did not fit the last page.
+    remaining: Option<DueKeys>,
+    /// The keys before the cursor whose deletion failed.
+    failed: DueKeys,
 }
 
 impl Catalog {
@@ -99,13 +106,15 @@ impl Catalog {
     pub fn expiry_worker(&self) -> Worker {
         let step: Step<Reclaimer> = |reclaimer| {
             async move {
+                let started = reclaimer.catalog.monotonic();
                 let result = reclaimer.step().await;
+                reclaimer.report_backlog();
                 if let Err(error) = &result {
                     log::debug!(%error, "failed to delete expired keys");
                 }
 
                 let pause = if let Ok(true) = result {
-                    reclaimer.catalog.pause_for_clients()
+                    reclaimer.catalog.pause_after(Pace::of(Backlog::Lifecycle), started)
                 } else {
                     PAUSE
                 };
@@ -114,7 +123,7 @@ impl Catalog {
             .boxed()
         };
         let state =
-            Reclaimer { catalog: self.clone(), cursor: PREFIX.to_vec(), full_pass: UnixMillis(0) };
+            Reclaimer { catalog: self.clone(), cursor: PREFIX.to_vec(), full_pass: UnixMillis(0), remaining: None, failed: DueKeys::new(PREFIX, PREFIX) };
         Worker::new("kv-expiry", NextStep::after(PAUSE), state, step)
             .counting("keys", || EXPIRED_KEYS.get())
     }
@@ -139,6 +148,9 @@ impl Reclaimer {
             Ok(keys)
         });
         let keys: Vec<Vec<u8>> = page.await.map_err(ReplicationError::from)?;
+        if self.cursor == PREFIX {
+ self.failed = DueKeys::new(PREFIX, PREFIX);
+}
         let has_more = keys.len() == PAGE_ENTRIES;
         self.cursor = match keys.last() {
             Some(last) if has_more => [&last[..], &[0]].concat(),
@@ -148,11 +160,57 @@ impl Reclaimer {
                 PREFIX.to_vec()
             }
         };
-        let catalog = &self.catalog;
-        let reclaimed = stream::iter(keys).map(|key| reclaim(catalog, key, now).boxed());
-        let results: Vec<_> = reclaimed.buffer_unordered(CONCURRENT_KEYS).collect().await;
-        results.into_iter().collect::<Result<(), _>>().map(|()| has_more)
+        self.remaining.take_if(|_| !has_more);
+        if keys.is_empty() {
+            return Ok(false);
+        }
+        self.reclaim_page(keys, now).await.map(|()| has_more)
     }
+
+    /// Handles the entries of a page for which it is this node's turn, and counts those that follow.
+    async fn reclaim_page(
+        &mut self,
+        mut entries: Vec<Vec<u8>>,
+        now: UnixMillis,
+    ) -> Result<(), CatalogError> {
+        let (catalog, assignment) = (&self.catalog, self.catalog.assignment()?);
+        let has_more = entries.len() == PAGE_ENTRIES;
+        entries.retain(|entry| has_turn(catalog, &assignment, entry, now));
+        let reclaimed = stream::iter(entries.clone()).map(|key| reclaim(catalog, key, now).boxed());
+        let results: Vec<_> = reclaimed.buffered(CONCURRENT_KEYS).collect().await;
+        for (entry, result) in entries.iter().zip(&results) {
+            self.remaining.iter_mut().for_each(|remaining| remaining.remove(entry));
+            if result.is_err() {
+                self.failed.add(entry);
+            }
+        }
+        if has_more {
+            let remaining = self.remaining.get_or_insert_with(|| DueKeys::new(PREFIX, &self.cursor));
+            let is_own = |entry: &Bytes| has_turn(catalog, &assignment, entry, now);
+            remaining.count_until(catalog, now.0, &is_own).await?;
+        }
+        results.into_iter().collect()
+    }
+
+    fn report_backlog(&self) {
+        let now = self.catalog.coordinator.context().confirmed_time().get().0;
+        let parts = || self.remaining.iter().chain([&self.failed]);
+        let report = BacklogReport {
+            size: parts().map(|keys| keys.size).sum(),
+            age: parts().map(|keys| keys.age(now)).max().unwrap_or_default(),
+            tolerated_age: TOLERATED_AGE,
+            is_saturated: false,
+        };
+        self.catalog.report_due_keys(Schedule::Values, report);
+    }
+}
+
+/// Returns whether the live replicas before this node have had their time to handle an index entry.
+fn has_turn(catalog: &Catalog, assignment: &Assignment, entry: &[u8], now: UnixMillis) -> bool {
+    let Some((expires, row)) = parse_index_key(entry) else { return false };
+    let bucket = bucket_of(&row.routing).and_then(|id| catalog.registry.bucket_by_id(id));
+    let rank = bucket.map_or(0, |it| assignment.rank(row.partition(assignment.layout()), it.n));
+    now.0.saturating_sub(expires.0) >= OVERDUE_MILLIS * u64::from(rank)
 }
 
 /// Deletes the expired values of the row that an index entry names.
@@ -171,11 +229,6 @@ async fn reclaim(catalog: &Catalog, entry: Vec<u8>, now: UnixMillis) -> Result<(
     let (Some(bucket), Ok(key)) = (bucket, Key::new(row.sort.clone())) else { return Ok(()) };
     // A copy receives the deletion from the home.
     if !bucket.settings.is_home() {
-        return Ok(());
-    }
-    let segment = layout.segment_of_key(&row.routing, &row.sort);
-    let first = catalog.live_replicas(&layout, &bucket, &segment).first().copied();
-    if first != Some(catalog.coordinator.context().node) && !is_overdue {
         return Ok(());
     }
     match row.table {

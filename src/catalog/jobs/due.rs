@@ -1,0 +1,116 @@
+//! The lifecycle backlog, which consists of the due keys of lifecycle rules and of key-value expiry.
+//!
+//! This backlog never slows writers, because fewer writes would reduce it only a lifetime later.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::error::CatalogError;
+use crate::service::Catalog;
+use quorate_base::env::{Backlog, BacklogReport};
+use quorate_store::KeyRange;
+
+/// The number of entries that are counted at once.
+const COUNTED_ENTRIES: usize = 4_096;
+
+/// A worker that contributes to the lifecycle backlog.
+#[derive(Clone, Copy)]
+pub(crate) enum Schedule {
+    Rules,
+    Values,
+}
+
+/// A running count of the due entries of a schedule, whose keys begin with a prefix and a time. The
+/// count reads each entry once, and reads no entry that is not due.
+pub(crate) struct DueKeys {
+    prefix: &'static [u8],
+    /// The first key that has not been counted.
+    uncounted: Vec<u8>,
+    pub(crate) size: u64,
+    /// The time of the first counted entry, in milliseconds since the Unix epoch.
+    oldest: Option<u64>,
+}
+
+impl DueKeys {
+    /// Starts a count at the key `from`.
+    pub(crate) fn new(prefix: &'static [u8], from: &[u8]) -> Self {
+        Self { prefix, uncounted: from.to_vec(), size: 0, oldest: None }
+    }
+
+    /// Returns the time at which an entry is due.
+    pub(crate) fn time_of(&self, entry: &[u8]) -> Option<u64> {
+        entry.strip_prefix(self.prefix)?.first_chunk().copied().map(u64::from_be_bytes)
+    }
+
+    /// Adds an entry that follows all counted ones.
+    pub(crate) fn add(&mut self, entry: &[u8]) {
+        self.size += 1;
+        self.oldest = self.oldest.or(self.time_of(entry));
+    }
+
+    /// Removes the first counted entry.
+    pub(crate) fn remove(&mut self, entry: &[u8]) {
+        self.size = self.size.saturating_sub(1);
+        self.oldest = self.time_of(entry).filter(|_| self.size > 0);
+    }
+
+    /// Adds this node's own entries that have become due by `now`.
+    pub(crate) async fn count_until(
+        &mut self,
+        catalog: &Catalog,
+        now: u64,
+        is_own: &(dyn Fn(&Bytes) -> bool + Sync),
+    ) -> Result<(), CatalogError> {
+        let end = [self.prefix, &now.saturating_add(1).to_be_bytes()].concat();
+        while self.uncounted < end {
+            let range = KeyRange { start: self.uncounted.clone(), end: Some(end.clone()) };
+            let page = catalog.index_entries(range, COUNTED_ENTRIES).await?;
+            page.iter().filter(|(key, _)| is_own(key)).for_each(|(key, _)| self.add(key));
+            self.uncounted = match page.get(COUNTED_ENTRIES - 1) {
+                Some((last, _)) => [&last[..], &[0]].concat(),
+                None => end.clone(),
+            };
+        }
+        Ok(())
+    }
+
+    /// Returns the time for which the first counted entry has been due.
+    pub(crate) fn age(&self, now: u64) -> Duration {
+        Duration::from_millis(self.oldest.map_or(0, |oldest| now.saturating_sub(oldest)))
+    }
+}
+
+/// Returns the total size, with the age of the part that has used up more of its tolerated age.
+fn combine([rules, values]: [BacklogReport; 2]) -> BacklogReport {
+    let urgency = |it: BacklogReport| {
+        if it.age.is_zero() { 0.0 } else { it.age.div_duration_f64(it.tolerated_age) }
+    };
+    let urgent = if urgency(rules) > urgency(values) { rules } else { values };
+    BacklogReport { size: rules.size.saturating_add(values.size), ..urgent }
+}
+
+impl Catalog {
+    /// Reports one worker's part of the lifecycle backlog.
+    pub(crate) fn report_due_keys(&self, schedule: Schedule, report: BacklogReport) {
+        let mut parts = self.jobs.due_keys.lock();
+        parts[schedule as usize] = report;
+        self.pacer().report(Backlog::Lifecycle, combine(*parts));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BacklogReport, Duration, combine};
+
+    fn report(size: u64, age: u64, tolerated: u64) -> BacklogReport {
+        let (age, tolerated_age) = (Duration::from_secs(age), Duration::from_secs(tolerated));
+        BacklogReport { size, age, tolerated_age, is_saturated: false }
+    }
+
+    #[test]
+    fn neither_schedule_hides_that_the_other_is_late() {
+        assert_eq!(combine([report(5, 3_600, 43_200), report(2, 20, 10)]), report(7, 20, 10));
+        assert_eq!(combine([report(5, 9, 8), BacklogReport::default()]), report(5, 9, 8));
+    }
+}
