@@ -499,6 +499,24 @@ pub const NAMED: &[Bug] = &[
         "a PUT that loses a race fails",
     ),
     test(
+        ("late-replica-ends-write", "A write does not wait for a replica to adopt a new layout."),
+        ("costs", "widening::no_put_fails_while_its_bucket_is_widened"),
+        "a PUT fails while its bucket is widened",
+    ),
+    test(
+        ("slow-peer-saturates-packer", "A packer that waits for a peer slows writers."),
+        ("packing", "slow_peer_delays_packing_but_not_the_writers"),
+        "one slow disk delays the writes of another node",
+    ),
+    Bug {
+        seconds: 30,
+        ..test(
+            ("packer-pauses-per-member", "Each member of a pack waits for the pending commits."),
+            ("costs", "saturation::every_backlog_stays_bounded_at_saturation"),
+            "the packing backlog grows",
+        )
+    },
+    test(
         ("new-voters-end-write", "A write gives up when the voter configuration changes."),
         ("strong", "silent_replica::write_continues_in_a_new_voter_configuration"),
         "a PUT fails while another node regains its vote",

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
+use futures_util::future::join_all;
 use quorate_admin::object_health::{ListCursor, ListQuery};
+use quorate_base::env::Backlog;
 use quorate_base::types::{ByteCount, Key, NodeId};
 use quorate_blob::{Availability, BlobRepairSettings, CHUNK_BYTES, ExtentRef, Share};
 use quorate_catalog::{
@@ -22,7 +24,7 @@ use quorate_node::Node;
 use quorate_registry::settings::StorageClass;
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
 use quorate_simulation::body::ReadyBody;
-use quorate_simulation::cluster::{Cluster, ClusterOptions};
+use quorate_simulation::cluster::{Cluster, ClusterOptions, Speed, Volume};
 use quorate_simulation::coverage::ArmedCrash;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::io_counters;
@@ -327,6 +329,41 @@ fn client_writes_during_packing_win() {
         harness.sleep(2).await;
         harness.assert_intact().await;
         assert_eq!(harness.extents().await.iter().filter(|it| it.code.is_some()).count(), 14);
+    });
+}
+
+#[test]
+fn slow_peer_delays_packing_but_not_the_writers() {
+    run(SMALL, async |harness| {
+        let (replicas, bucket) = (harness.replicas().await, harness.bucket());
+        let slow = Speed::Slow(Duration::from_millis(700));
+        harness.cluster.set_speed(replicas[2], Volume::Segments, slow);
+        let node = harness.cluster.node(replicas[0]).unwrap();
+        node.start_packing(PackSettings { size: ByteCount::kib(512), ..settings() });
+        let put = async |key: &Key| {
+            let (object, mut body) = (NewObject::default(), ReadyBody::new(vec![7; BODY_BYTES]));
+            let put = node.catalog.put_object(
+                &bucket,
+                key.clone(),
+                object,
+                WriteCondition::Always,
+                &mut body,
+            );
+            Box::pin(put).await.unwrap();
+        };
+        let mut age = Duration::ZERO;
+        for keys in keys_of_one_shard(640).chunks(16).skip(1) {
+            join_all(keys.iter().map(&put)).await;
+            harness.sleep(1).await;
+            for status in
+                node.catalog.pacer().backlogs().iter().filter(|it| it.backlog == Backlog::Packing)
+            {
+                assert_eq!(status.write_delay, Duration::ZERO, "{status:?}");
+                age = age.max(status.age);
+            }
+        }
+        let packs = harness.count(PACK_STORED);
+        assert!(age > Duration::from_secs(15) && packs > 3, "{packs} packs, late by {age:?}");
     });
 }
 

@@ -13,6 +13,7 @@ mod media;
 mod object_health;
 mod reads;
 mod registry;
+mod saturation;
 mod segments;
 mod sites;
 mod whole_cluster;

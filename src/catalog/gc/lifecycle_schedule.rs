@@ -18,7 +18,8 @@ use futures_util::FutureExt;
 
 use crate::error::CatalogError;
 use crate::jobs::{
-    Assignment, DueKeys, Schedule, CHANGED_KEYS, IndexCursor, NEVER, Pace, RULES, RowCursor, SHARD_BYTES, WatchedRules, key_stem,
+    Assignment, CHANGED_KEYS, DueKeys, IndexCursor, NEVER, Pace, RULES, RowCursor, SHARD_BYTES,
+    Schedule, WatchedRules, key_stem,
 };
 use quorate_base::codec::{encode_message, murmur128};
 use quorate_base::env::{Backlog, BacklogReport, Monotonic, NextStep, Step, Worker, log};
@@ -118,7 +119,15 @@ impl GarbageCollector {
         let step: Step<LifecycleWorker> = |worker| worker.step().map(Some).boxed();
         // Run the first pass early, so that a node that restarts frequently still applies the rules.
         let first = (day / PASSES_PER_DAY / PASSES_PER_DAY).max(PAUSE_MIN);
-        let worker = LifecycleWorker { gc: self.clone(), day, buckets: Arc::default(), due: DueKeys::new(DUE, DUE), scheduled_at: self.catalog.monotonic(), pass_started: None, next_pass: self.catalog.monotonic() };
+        let worker = LifecycleWorker {
+            gc: self.clone(),
+            day,
+            buckets: Arc::default(),
+            due: DueKeys::new(DUE, DUE),
+            scheduled_at: self.catalog.monotonic(),
+            pass_started: None,
+            next_pass: self.catalog.monotonic(),
+        };
         Worker::new("lifecycle", NextStep::after(first), worker, step)
     }
 }
@@ -315,8 +324,7 @@ impl LifecycleWorker {
         let has_work = self.due.size > 0;
         let now = catalog.coordinator.context().confirmed_time().get().0;
         let end = [DUE, &now.saturating_add(1).to_be_bytes()].concat();
-        let mut cursor =
-            IndexCursor::new(KeyRange { start: DUE.to_vec(), end: Some(end) }, PACE);
+        let mut cursor = IndexCursor::new(KeyRange { start: DUE.to_vec(), end: Some(end) }, PACE);
         while let Some(page) = cursor.next_page(catalog).await? {
             let (assignment, mut names) = (catalog.assignment()?, BTreeSet::new());
             for (entry, _) in &page {

@@ -271,8 +271,7 @@ impl PackCollector {
         }
         if !self.from.is_empty() {
             let pause = self.gc.catalog.pause_after(Pace::of(Backlog::Packing), started);
-return NextStep::after(STEP_PAUSE + pause)
-                .with_error_of(&result);
+            return NextStep::after(STEP_PAUSE + pause).with_error_of(&result);
         }
         self.reviewed = None;
         DEAD_BYTES.set(self.gc.catalog.jobs.pack_notes.gauge());
@@ -340,7 +339,8 @@ return NextStep::after(STEP_PAUSE + pause)
             if rank == 0 {
                 summary.amount = summary.amount.saturating_add(*dead);
             }
-            if due <= delays.now && Some(pack.id) > self.reviewed && selected.len() < PACKS_PER_STEP {
+            if due <= delays.now && Some(pack.id) > self.reviewed && selected.len() < PACKS_PER_STEP
+            {
                 self.reviewed = Some(pack.id);
                 selected.push(notes.clone());
             }

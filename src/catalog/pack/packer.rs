@@ -286,8 +286,8 @@ impl Packer {
         let (started, storing_before) = (catalog.monotonic(), *catalog.packing.storing_time.lock());
         let moved = catalog.pack_bodies(&bucket, (&scan.segment.routing, code), &members).await?;
         let storing = catalog.packing.storing_time.lock().saturating_sub(storing_before);
-        let is_held_up = storing * 2 > catalog.monotonic().since(started)
-            || !assignment.down().is_empty();
+        let is_held_up =
+            storing * 2 > catalog.monotonic().since(started) || !assignment.down().is_empty();
         self.lacks_only_time =
             moved.objects > 0 && (!is_held_up || has_bug("slow-peer-saturates-packer"));
         if moved.objects < members.len() as u64 {

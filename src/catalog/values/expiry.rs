@@ -122,8 +122,13 @@ impl Catalog {
             }
             .boxed()
         };
-        let state =
-            Reclaimer { catalog: self.clone(), cursor: PREFIX.to_vec(), full_pass: UnixMillis(0), remaining: None, failed: DueKeys::new(PREFIX, PREFIX) };
+        let state = Reclaimer {
+            catalog: self.clone(),
+            cursor: PREFIX.to_vec(),
+            full_pass: UnixMillis(0),
+            remaining: None,
+            failed: DueKeys::new(PREFIX, PREFIX),
+        };
         Worker::new("kv-expiry", NextStep::after(PAUSE), state, step)
             .counting("keys", || EXPIRED_KEYS.get())
     }
@@ -149,8 +154,8 @@ impl Reclaimer {
         });
         let keys: Vec<Vec<u8>> = page.await.map_err(ReplicationError::from)?;
         if self.cursor == PREFIX {
- self.failed = DueKeys::new(PREFIX, PREFIX);
-}
+            self.failed = DueKeys::new(PREFIX, PREFIX);
+        }
         let has_more = keys.len() == PAGE_ENTRIES;
         self.cursor = match keys.last() {
             Some(last) if has_more => [&last[..], &[0]].concat(),
@@ -185,7 +190,8 @@ impl Reclaimer {
             }
         }
         if has_more {
-            let remaining = self.remaining.get_or_insert_with(|| DueKeys::new(PREFIX, &self.cursor));
+            let remaining =
+                self.remaining.get_or_insert_with(|| DueKeys::new(PREFIX, &self.cursor));
             let is_own = |entry: &Bytes| has_turn(catalog, &assignment, entry, now);
             remaining.count_until(catalog, now.0, &is_own).await?;
         }
