@@ -22,6 +22,10 @@ use super::reply::RequestIds;
 use super::request::Request;
 use super::request::ignored_headers::IgnoredHeader;
 
+/// The number of keys that all DeleteObjects requests of a node may have in flight, beyond one each.
+/// It is a quarter of the concurrent calls that a peer accepts by default.
+pub(crate) const DELETION_SLOTS: usize = 256;
+
 /// State shared by all requests of the frontend.
 pub(crate) struct FrontendState {
     /// The catalog of buckets and objects.
@@ -45,6 +49,8 @@ pub(crate) struct FrontendState {
     pub(crate) entropy: Arc<dyn Entropy>,
     /// The per-caller limits of this node.
     pub(crate) admission: Admission,
+    /// The [`DELETION_SLOTS`].
+    pub(crate) deletion_slots: tokio::sync::Semaphore,
     /// The rate limits of accounts and buckets.
     pub(crate) limiter: RateLimiter,
     /// The headers that are removed from a request after its signature has been verified.

@@ -104,6 +104,7 @@ impl S3Frontend {
             admission: Admission::new(config.requests_max, config.bodies_max),
             ignored_headers: OnceLock::new(),
             watch_hub: OnceLock::new(),
+            deletion_slots: tokio::sync::Semaphore::new(super::call::DELETION_SLOTS),
             notifier: OnceLock::new(),
             placements: OnceLock::new(),
         };

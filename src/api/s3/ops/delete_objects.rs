@@ -2,8 +2,11 @@
 //! each.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 
+use futures_util::future::select;
 use futures_util::{StreamExt as _, stream};
+use tokio::sync::Semaphore;
 
 use crate::s3::body::{UnreadBody, read_document};
 use crate::s3::call::Call;
@@ -40,8 +43,8 @@ const SCHEMA: Schema = Schema::of(
         .repeated(),
     ],
 );
-/// Number of keys that are deleted concurrently.
-const CONCURRENCY: usize = 16;
+/// Maximum number of keys that one request deletes concurrently.
+const CONCURRENCY: usize = 192;
 
 /// The DeleteObjects operation, whose parameters are in the request body.
 #[derive(Debug)]
@@ -87,8 +90,9 @@ impl DeleteObjects {
             call.access.bucket_for(&entry.key, entry.version, entry.etag.as_deref()).is_ok()
         };
         call.charge_deletions(entries.len(), || entries.iter().filter(is_authorized).count())?;
-        let deleted =
-            stream::iter(group_by_key(entries)).map(|entries| delete_sequentially(&call, entries));
+        let own_slot = Semaphore::new(1);
+        let deleted = stream::iter(group_by_key(entries))
+            .map(|entries| delete_sequentially(&call, &own_slot, entries));
         let deleted = deleted.buffer_unordered(CONCURRENCY).flat_map(stream::iter);
         let deleted: BTreeMap<usize, EntryResult> = deleted.collect().await;
         let mut xml = Xml::document("DeleteResult");
@@ -147,13 +151,22 @@ fn group_by_key(entries: Vec<DeleteEntry>) -> Vec<BTreeMap<usize, DeleteEntry>> 
 
 /// Deletes the entries of one key sequentially. Concurrent deletes of the same key would conflict
 /// and retry.
+///
+/// The key occupies one of the node's deletion slots, or `own_slot`. The latter keeps the request
+/// going while other requests hold all shared slots and wait for an unavailable partition.
 async fn delete_sequentially(
     call: &Call,
+    own_slot: &Semaphore,
     entries: BTreeMap<usize, DeleteEntry>,
 ) -> BTreeMap<usize, EntryResult> {
+    // The block ends the other wait, which would otherwise keep a second slot.
+    let _slot = {
+        let (own, shared) = (pin!(own_slot.acquire()), pin!(call.shared.deletion_slots.acquire()));
+        select(own, shared).await.factor_first().0
+    };
     let mut deleted = BTreeMap::new();
     for (position, entry) in entries {
-        let result = try_delete(call, &entry).await;
+        let result = Box::pin(try_delete(call, &entry)).await;
         audit::note(|event| {
             if let (Some(object), Err(error)) = (event.objects.get_mut(position), &result) {
                 object.error = Some(error.code.text());
