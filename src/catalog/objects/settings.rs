@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::condition::WriteCondition;
 use crate::error::CatalogError;
 use crate::object_record::{PutReceipt, RecordUpdate};
-use crate::records::ObjectSettings;
+use crate::records::{ObjectRecord, ObjectSettings};
 use crate::rows::{BodyLocation, ObjectRow, StoredObject, VersionId};
 use crate::service::Catalog;
 use crate::versions::UpdateObjectFn;
@@ -110,11 +111,30 @@ impl Catalog {
         headers: Vec<(String, String)>,
         change: ObjectSettingsChange,
     ) -> Result<PutReceipt, CatalogError> {
+        let change = move |current: &ObjectRecord| change(&current.settings);
+        self.replace_headers_if(bucket, key, headers, WriteCondition::Always, change).await
+    }
+
+    /// Works like [`Catalog::replace_headers`] if `condition` holds. `change` receives the record
+    /// that the write replaces, so it can enforce further conditions.
+    #[doc(hidden)]
+    pub async fn replace_headers_if(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        headers: Vec<(String, String)>,
+        condition: WriteCondition,
+        change: impl Fn(&ObjectRecord) -> Result<ObjectSettings, CatalogError> + Send + Sync + 'static,
+    ) -> Result<PutReceipt, CatalogError> {
         self.fetch_from_origin(bucket, key).await?;
+        self.check_condition(bucket, key, &condition, None).await?;
+        let name = key.clone();
         let replace = move |current: Option<&ObjectRow>, inline: &Bytes| {
             let row = current.ok_or(CatalogError::NoSuchKey)?;
-            let object = row.object.clone().ok_or(CatalogError::NoSuchKey)?;
-            let (headers, settings) = (headers.clone(), change(&object.settings)?);
+            let (object, record) =
+                row.object.clone().zip(row.to_record(&name)).ok_or(CatalogError::NoSuchKey)?;
+            let (headers, settings) = (headers.clone(), change(&record)?);
+            condition.evaluate(current)?;
             let data_write = Some(row.original_write());
             let object =
                 Some(StoredObject { headers, settings, data_write, stamps: None, ..object });

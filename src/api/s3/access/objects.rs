@@ -116,7 +116,7 @@ impl Permit {
         changed.map_err(|error| self.map_lookup_error(error))
     }
 
-    /// Replaces the headers of an object and applies `change` to its settings. The caller must be
+    /// Replaces the headers and settings of an object if `condition` holds. The caller must be
     /// allowed to read the object's data, because the caller may become the object's owner. Returns
     /// `None` if the bucket configuration has changed. The data must then be copied, possibly into
     /// a new version.
@@ -128,11 +128,15 @@ impl Permit {
         catalog: &Catalog,
         key: &Key,
         headers: Vec<(String, String)>,
-        change: impl Fn(&ObjectSettings) -> Result<ObjectSettings, S3Error> + Send + Sync + 'static,
+        condition: WriteCondition,
+        change: impl Fn(&ObjectRecord) -> Result<ObjectSettings, S3Error> + Send + Sync + 'static,
     ) -> Result<Option<PutReceipt>, S3Error> {
-        let change = self.with_access_check(change);
-        let replaced =
-            catalog.replace_headers(self.bucket_for_lookup(), key, headers, change).await;
+        let (permit, bucket) = (self.clone(), self.bucket_for_lookup());
+        let change = move |current: &ObjectRecord| {
+            let changed = permit.check_object(&current.settings).and_then(|()| change(current));
+            changed.map_err(|error| CatalogError::Body(error.into_body_error()))
+        };
+        let replaced = catalog.replace_headers_if(bucket, key, headers, condition, change).await;
         match replaced {
             Ok(receipt) => Ok(Some(receipt)),
             Err(CatalogError::BucketChanging) => Ok(None),

@@ -12,6 +12,7 @@ use crate::s3::request::Request;
 use crate::s3::request::conditions;
 use crate::s3::request::headers;
 use crate::s3::xml::Xml;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_catalog::{
     ChecksumAlgorithm, NewObject, ObjectLock, ObjectReader, ObjectRecord, ObjectSettings,
@@ -21,7 +22,7 @@ use quorate_cluster::tables::ServiceLevel;
 use quorate_registry::settings::StorageClass;
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};
-use super::copy_source::{CopyBody, CopySource, SOURCE_VERSION_HEADER, run_copy};
+use super::copy_source::{CopyBody, CopySource, SOURCE_VERSION_HEADER, check_conditions, run_copy};
 use super::lock_headers;
 use super::version::{self, VERSION_HEADER};
 
@@ -113,6 +114,20 @@ impl CopyObject {
         self.tags == TaggingDirective::Request
     }
 
+    /// Replaces the object's metadata in place. Returns `None` if the data must be copied after all.
+    async fn replace_metadata(&self, call: &Call, object: &NewObject) -> Result<Option<PutReceipt>, S3Error> {
+        let (tags, copier, now) = (self.tags, call.clone(), call.shared.clock.wall());
+        // The object or its tags may have changed since the source was opened.
+        let change = move |current: &ObjectRecord| {
+            if !has_bug("self-copy-trusts-opened-source") {
+                check_conditions(&copier, current, now)?;
+            }
+            tags.settings(&copier, &current.settings)
+        };
+        let (headers, condition) = (object.headers.clone(), self.condition.clone());
+        call.access.source()?.replace_headers(call.catalog(), &self.key, headers, condition, change).await
+    }
+
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {
         let is_self_copy = call.access.is_self_copy();
         let restores = self.source.version.is_some();
@@ -153,18 +168,10 @@ impl CopyObject {
                 && reader.head.class == class
                 && self.algorithm.is_none()
                 && encryption.is_none()
-                && self.condition.is_always()
-                // A source condition requires a real copy. The condition was checked against the
-                // opened object, which may have been overwritten since then.
-                && !conditions::has_copy_source(&owned_call.request.headers)
                 && owned_call.catalog().may_share_bytes(owned_call.bucket()?);
             let replaced = match &self.directive {
                 MetadataDirective::Replace(object) if reuses_data => {
-                    let (permit, headers) = (owned_call.access.source()?, object.headers.clone());
-                    // Use the current tags, which may have changed since the source was opened.
-                    let (tags, copier) = (self.tags, owned_call.clone());
-                    let change = move |current: &ObjectSettings| tags.settings(&copier, current);
-                    permit.replace_headers(owned_call.catalog(), &self.key, headers, change).await?
+                    Box::pin(self.replace_metadata(&owned_call, object)).await?
                 }
                 _ => None,
             };

@@ -17,11 +17,11 @@ use crate::s3::percent;
 use crate::s3::request::conditions::{self, ConditionResult};
 use crate::s3::request::{Request, to_key};
 use quorate_access::rate_limit::Pacer;
-use quorate_base::env::is_bulk;
+use quorate_base::env::{UnixMillis, is_bulk};
 use quorate_base::env::log::Instrument as _;
 use quorate_base::types::Key;
 use quorate_catalog::{
-    BodyError, BodySource, ByteStream, CatalogError, ChecksumAlgorithm, ObjectReader, VerifiedBody,
+    BodyError, BodySource, ByteStream, CatalogError, ChecksumAlgorithm, ObjectReader, ObjectRecord, VerifiedBody,
     VersionId,
 };
 use quorate_cluster::tables::Outcome;
@@ -95,13 +95,16 @@ impl CopySource {
             &encryption::SOURCE_KEY_HEADERS,
         )
         .await?;
-        let now = call.shared.clock.wall();
-        match conditions::evaluate_copy_source(&call.request.headers, &reader.head, now) {
-            ConditionResult::Satisfied => Ok(reader),
-            ConditionResult::Failed | ConditionResult::NotModified => {
-                Err(Code::PreconditionFailed.into())
-            }
-        }
+        check_conditions(call, &reader.head, call.shared.clock.wall())?;
+        Ok(reader)
+    }
+}
+
+/// Checks the `x-amz-copy-source-if-*` conditions against `source`.
+pub(super) fn check_conditions(call: &Call, source: &ObjectRecord, now: UnixMillis) -> Result<(), S3Error> {
+    match conditions::evaluate_copy_source(&call.request.headers, source, now) {
+        ConditionResult::Satisfied => Ok(()),
+        ConditionResult::Failed | ConditionResult::NotModified => Err(Code::PreconditionFailed.into()),
     }
 }
 

@@ -64,12 +64,6 @@ pub(crate) fn evaluate_copy_source(
     }
 }
 
-/// Returns whether a copy has any condition on its source.
-pub(crate) fn has_copy_source(headers: &HeaderMap) -> bool {
-    let HeaderNames { matches, none_match, modified, unmodified } = COPY_SOURCE;
-    [matches, none_match, modified, unmodified].iter().any(|name| headers.has(name))
-}
-
 /// Returns whether the `Range` header applies, given `If-Range`.
 pub(crate) fn range_applies(headers: &HeaderMap, record: &ObjectRecord) -> bool {
     let Some(value) = headers.first("if-range").and_then(|value| value.to_str().ok()) else {
