@@ -522,6 +522,11 @@ pub const NAMED: &[Bug] = &[
         "a PUT fails while another node regains its vote",
     ),
     test(
+        ("upload-index-trusted-early", "A listing uses an incomplete index of uploads."),
+        ("costs", "uploads::uploads_of_an_earlier_release_are_listed_and_indexed"),
+        "an open upload is not listed",
+    ),
+    test(
         ("deleted-part-completes", "A completion uses a stale copy of a deleted part."),
         (
             "catalog",

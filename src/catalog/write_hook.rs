@@ -131,6 +131,15 @@ impl WriteHook for CatalogWriteHook {
         self.outbox.unindex(row, record, batch);
         self.jobs.index_change(&self.context, row, [Some(record), None], batch);
     }
+
+    fn is_indexed(&self, table: TableId, record: &[u8]) -> bool {
+        // A corrupt record must not pass for a closed upload.
+        table != TableId::Uploads || decode_format::<UploadRow>(record).ok().is_none_or(|it| it.is_open())
+    }
+
+    fn index_prefix(&self, table: TableId) -> Option<&'static [u8]> {
+        self.jobs.open_uploads().filter(|_| table == TableId::Uploads)
+    }
 }
 
 /// The write hook of the table of extents.

@@ -45,6 +45,7 @@ fn handoff_row() -> HandoffRow {
 #[test]
 fn replica_requests() {
     let scan = ScanRequest {
+        indexed: false,
         table: TableId::Kv,
         slices: vec![SliceRequest {
             routing: bytes("r"),

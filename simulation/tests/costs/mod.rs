@@ -16,6 +16,7 @@ mod registry;
 mod saturation;
 mod segments;
 mod sites;
+mod uploads;
 mod whole_cluster;
 mod widening;
 

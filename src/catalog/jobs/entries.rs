@@ -19,6 +19,9 @@ use super::form::{RowForm, RowKind};
 /// The bodies in extents, keyed by form, shard, table and sort key. The value is the time of the
 /// write.
 pub(super) const BODIES: &[u8] = b"jobs/body/";
+/// The open uploads, keyed by row. The prefix sorts between [`BODIES`] and [`CHECKED_EXTENTS`], where
+/// the indexer looks for stale entries.
+pub(super) const OPEN_UPLOADS: &[u8] = b"jobs/current-upload/";
 /// The rows whose manifest has not been read, keyed by table and row. The value identifies the
 /// manifest.
 pub(crate) const UNCHECKED_MANIFESTS: &[u8] = b"jobs/manifest/";
@@ -49,10 +52,13 @@ fn body_key(form: RowForm, row: &RowKey) -> Bytes {
     [BODIES, &form.to_bytes(), &row.routing, &[row.table.number()], &row.sort].concat().into()
 }
 
-/// Returns the row that a key under [`BODIES`] or [`CHECKED_EXTENTS`] names.
+/// Returns the row that a key under [`BODIES`], [`OPEN_UPLOADS`] or [`CHECKED_EXTENTS`] names.
 pub(crate) fn row_of_entry(key: &[u8]) -> Option<RowKey> {
     if let Some(rest) = key.strip_prefix(CHECKED_EXTENTS) {
         return RowKey::parse(TableId::Extents, &Bytes::copy_from_slice(rest.get(16..)?));
+    }
+    if let Some(rest) = key.strip_prefix(OPEN_UPLOADS) {
+        return RowKey::parse(TableId::Uploads, &Bytes::copy_from_slice(rest));
     }
     let rest = key.strip_prefix(BODIES)?.get(RowForm::BYTES..)?;
     let (shard, rest) = rest.split_at_checked(SHARD_BYTES)?;
@@ -171,6 +177,10 @@ impl Derived {
     }
 
     fn add_upload(&mut self, row: &RowKey, upload: &UploadRow) {
+        if upload.is_open() {
+            let key = [OPEN_UPLOADS, &row.routing, &row.sort].concat().into();
+            self.entries.push(DerivedEntry { key, value: Bytes::new(), successor: None });
+        }
         // A hash takes the place of the size, so that the totals also reveal a replaced row.
         let hash = u64::from(murmur128(&upload.version.stamp.time.0.to_be_bytes()) as u32);
         match &upload.kind {

@@ -15,6 +15,7 @@ use crate::error::CatalogError;
 use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Format, decode_format, decode_message, encode_message};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{NextStep, Step, Worker, log, metrics};
 use quorate_base::ring::{Layout, LayoutVersion, ShardSegment};
 use quorate_base::types::{BucketId, ByteCount};
@@ -24,7 +25,7 @@ use quorate_registry::shards;
 use quorate_store::{Batch, Family, KeyRange, MetaStore, StoreError, Visit};
 
 use super::cursor::{ROWS_READ, RowCursor};
-use super::entries::{BODIES, CHECKED_EXTENTS, row_of_entry};
+use super::entries::{BODIES, CHECKED_EXTENTS, OPEN_UPLOADS, row_of_entry};
 use super::index::JobIndex;
 use super::pace::Pace;
 
@@ -77,6 +78,14 @@ pub(super) struct IndexState {
     /// The time at which the last pass began, in milliseconds since the Unix epoch.
     pass_started: u64,
     position: Option<Position>,
+    /// The position of a pass over the uploads alone. A release that does not maintain
+    /// [`OPEN_UPLOADS`] drops this field when it starts, so the pass follows each upgrade.
+    #[serde(default = "first_upload_position")]
+    upload_position: Option<Position>,
+}
+
+fn first_upload_position() -> Option<Position> {
+    Some(Position::Stale { from: Bytes::from_static(OPEN_UPLOADS) })
 }
 
 impl IndexState {
@@ -88,6 +97,7 @@ impl IndexState {
             is_complete: false,
             pass_started: context.clock.wall().0,
             position: Some(Position::Stale { from: Bytes::from_static(BODIES) }),
+            upload_position: None,
         }
     }
 
@@ -115,6 +125,13 @@ impl JobIndex {
     /// Returns whether the index covers all local rows.
     pub(crate) fn is_complete(&self) -> bool {
         self.state.lock().is_complete
+    }
+
+    /// Returns the key prefix of the open uploads, if the index lists all of them.
+    pub(crate) fn open_uploads(&self) -> Option<&'static [u8]> {
+        let state = self.state.lock();
+        let is_built = state.upload_position.is_none() || has_bug("upload-index-trusted-early");
+        (state.is_complete && is_built).then_some(OPEN_UPLOADS)
     }
 
     /// Returns a value that changes with each rebuild and each verification.
@@ -182,6 +199,10 @@ impl Indexer {
         }
         let Ok(layout) = self.catalog.coordinator.layout() else { return Ok(IDLE_PAUSE) };
         self.count_new_ranges(&layout).await?;
+        if let Some(position) = state.upload_position.take() {
+            state.upload_position = Box::pin(self.index_uploads(position)).await?;
+            return self.store(state).await.map(|()| Duration::from_millis(1));
+        }
         let pace = if state.is_complete { Pace::TENTH } else { Pace::HALF };
         let now = self.catalog.coordinator.context().time_of_day().0;
         state.position = match state.position.take() {
@@ -193,8 +214,8 @@ impl Indexer {
                 state.pass_started = now;
                 Some(Position::Entries(RowCursor::default()))
             }
-            Some(Position::Stale { from }) => Some(self.remove_stale(&from, pace).await?),
-            Some(Position::Entries(cursor)) => Some(self.index_page(&cursor, pace).await?),
+            Some(Position::Stale { from }) => Some(self.remove_stale(&from, CHECKED_EXTENTS, pace).await?),
+            Some(Position::Entries(cursor)) => Some(self.index_page(&TABLES, &cursor, pace).await?),
             Some(_) if self.catalog.registry.unready().is_some() => return Ok(IDLE_PAUSE),
             Some(Position::Totals { after }) => self.count_buckets(&layout, after, pace).await?,
         };
@@ -202,6 +223,15 @@ impl Indexer {
             log::info!("built the job index");
         }
         self.store(state).await.map(|()| Duration::from_millis(1))
+    }
+
+    /// Advances the pass over the uploads by one page.
+    async fn index_uploads(&self, position: Position) -> Result<Option<Position>, CatalogError> {
+        Ok(match position {
+            Position::Stale { from } => Some(self.remove_stale(&from, OPEN_UPLOADS, Pace::HALF).await?),
+            Position::Entries(cursor) => Some(self.index_page(&[TableId::Uploads], &cursor, Pace::HALF).await?),
+            Position::Totals { .. } => None,
+        })
     }
 
     async fn store(&mut self, state: IndexState) -> Result<(), CatalogError> {
@@ -232,9 +262,9 @@ impl Indexer {
         Ok(())
     }
 
-    async fn remove_stale(&self, from: &[u8], pace: Pace) -> Result<Position, CatalogError> {
+    async fn remove_stale(&self, from: &[u8], last_prefix: &[u8], pace: Pace) -> Result<Position, CatalogError> {
         let (catalog, started) = (&self.catalog, self.catalog.monotonic());
-        let range = KeyRange { start: from.to_vec(), ..KeyRange::prefix(CHECKED_EXTENTS) };
+        let range = KeyRange { start: from.to_vec(), ..KeyRange::prefix(last_prefix) };
         let page = catalog.index_entries(range, CONCURRENT_ROWS).await?;
         let rows: Vec<_> =
             page.iter().filter_map(|(key, _)| Some((row_of_entry(key)?, key))).collect();
@@ -257,9 +287,9 @@ impl Indexer {
         Some(extent.begun <= *self.orphans_seen.get(&partition.as_u32())?)
     }
 
-    async fn index_page(&self, cursor: &RowCursor, pace: Pace) -> Result<Position, CatalogError> {
+    async fn index_page(&self, tables: &[TableId], cursor: &RowCursor, pace: Pace) -> Result<Position, CatalogError> {
         let started = self.catalog.monotonic();
-        let (rows, next) = self.catalog.local_rows_at(&TABLES, &[], cursor).await?;
+        let (rows, next) = self.catalog.local_rows_at(tables, &[], cursor).await?;
         for rows in rows.chunks(CONCURRENT_ROWS) {
             let writes: Vec<_> = rows.iter().map(|row| self.index_row(row)).collect();
             join_all(writes).await.into_iter().collect::<Result<(), _>>()?;

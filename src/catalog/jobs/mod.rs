@@ -7,8 +7,8 @@
 //! a [pace] limits its speed.
 //!
 //! # Invariants
-//! 1. The index only schedules work. A job reads the row before it acts, so a wrong entry never
-//!    changes data.
+//! 1. The index only finds work and open uploads. Its users read the row before they act, so a wrong
+//!    entry never changes data.
 //! 2. The index counts as complete only if it was maintained in every run of the node.
 //!
 //! # Failure cases

@@ -157,6 +157,11 @@ impl UploadRow {
         }
     }
 
+    /// Returns whether this row is an open upload.
+    pub(crate) const fn is_open(&self) -> bool {
+        matches!(self.kind, UploadKind::Upload { state: UploadState::Open, .. })
+    }
+
     /// Returns the listing entry if this row is an open upload.
     pub(crate) fn summary(&self, key: &Key, upload: UploadId) -> Option<UploadSummary> {
         match &self.kind {

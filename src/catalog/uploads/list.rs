@@ -132,7 +132,7 @@ impl Uploads<'_> {
                 level: bucket.level,
                 shown: ScanVisibility::Ordinary,
             };
-            let scanned = self.catalog.coordinator.scan_within(&query, segment).await?;
+            let scanned = self.catalog.coordinator.scan_indexed(&query, segment).await?;
             page.served.degraded |= scanned.served.degraded;
             for entry in scanned.entries {
                 let Some(summary) = open_upload(&entry)? else {

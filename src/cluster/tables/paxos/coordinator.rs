@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
+use crate::membership::facts::SUSTAINED_LOAD_REVISION;
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::{
     CoordinatorParts, HeldBy, NewWrite, QuorumCoordinator, ReadReceipt, RowReader, ScanPage,
@@ -208,6 +209,41 @@ impl Coordinator {
             Some(segment) => self.quorum.scan_segment(query, segment, self).await,
             None => self.scan(query).await,
         }
+    }
+
+    /// Works like [`Coordinator::scan_within`] for a query without a delimiter, but may omit the rows
+    /// that the table's write hook does not select.
+    #[doc(hidden)]
+    pub async fn scan_indexed(
+        &self,
+        query: &ScanQuery,
+        segment: Option<&ShardSegment>,
+    ) -> Result<ScanPage, ReplicationError> {
+        // An older replica would return all rows, and each of them would then be read individually.
+        let is_supported = self.member_below(SUSTAINED_LOAD_REVISION)?.is_none();
+        let indexed = IndexedReader(self);
+        let rows: &dyn RowReader = if is_supported { &indexed } else { self };
+        match segment {
+            Some(segment) => self.quorum.scan_segment(query, segment, rows).await,
+            None => self.quorum.scan(query, rows).await,
+        }
+    }
+}
+
+/// The reader of an indexed scan.
+struct IndexedReader<'a>(&'a Coordinator);
+
+impl RowReader for IndexedReader<'_> {
+    fn is_indexed(&self) -> bool {
+        true
+    }
+
+    fn read_row<'a>(
+        &'a self,
+        row: &'a RowKey,
+        query: &'a ScanQuery,
+    ) -> BoxFuture<'a, Result<Option<Bytes>, ReplicationError>> {
+        self.0.read_row(row, query)
     }
 }
 

@@ -52,6 +52,11 @@ struct PositionGroup {
 /// A reader for single rows on either the quorum path or the Paxos path. A scan uses it for rows on
 /// which the replicas disagree.
 pub(in crate::tables) trait RowReader: Send + Sync {
+    /// Returns whether the reader needs only the rows that the table's write hook selects.
+    fn is_indexed(&self) -> bool {
+        false
+    }
+
     /// Reads the record of `row` at the consistency level of `query`. Returns `None` if the row
     /// does not exist.
     fn read_row<'a>(

@@ -244,6 +244,7 @@ impl PageScan<'_> {
         let (coordinator, query) = (self.coordinator, self.query);
         let scan = ScanRequest {
             table: query.table,
+            indexed: self.rows.is_indexed(),
             slices: indexes
                 .iter()
                 .map(|&index| SliceRequest {

@@ -118,6 +118,19 @@ pub trait WriteHook: Send + Sync {
     /// Adds the writes that belong to the removal of a row that held `record`, such as a delivered
     /// hinted row or a purged tombstone.
     fn discard(&self, _row: &RowKey, _record: &[u8], _batch: &mut Batch) {}
+
+    /// Returns whether an indexed scan of `table` returns a row with this record.
+    #[doc(hidden)]
+    fn is_indexed(&self, _table: TableId, _record: &[u8]) -> bool {
+        true
+    }
+
+    /// Returns the prefix under which the node-local family lists the routing and sort keys of all
+    /// those rows, or `None` while that index is incomplete.
+    #[doc(hidden)]
+    fn index_prefix(&self, _table: TableId) -> Option<&'static [u8]> {
+        None
+    }
 }
 
 /// The description of an incoming write that a [`Guard`] checks.

@@ -204,6 +204,10 @@ pub enum QuorumStatus {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ScanRequest {
     pub(crate) table: TableId,
+    /// Whether to return only the rows that the table's write hook selects. Such a scan has no
+    /// delimiter.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) indexed: bool,
     /// The ranges to scan. Each range is within one routing key.
     pub(crate) slices: Vec<SliceRequest>,
     /// The prefix that all returned sort keys must have.

@@ -11,6 +11,7 @@ pub(super) mod error;
 pub(super) mod hint;
 pub(super) mod hint_ledger;
 pub(super) mod hooks;
+mod indexed_scan;
 pub(super) mod inheritance;
 pub(super) mod journal;
 pub(super) mod key_intervals;

@@ -10,6 +10,7 @@ use quorate_base::ring::Partition;
 use quorate_store::{Batch, Cached, Family, RowUpdate, StoreError};
 
 use super::error::ReplicationError;
+use super::indexed_scan::scan_indexed;
 use super::local::Replica;
 use super::message::{ReadDetail, ScanRequest, SliceRequest};
 use super::row_format::{record_in, record_of};
@@ -186,10 +187,14 @@ impl Replica {
     ) -> Result<Vec<SliceRows>, ReplicationError> {
         let rows = self.rows.clone();
         let schema = Arc::clone(self.schema(scan.table)?);
-        let scanned = self.rows.scan_with(move |_| {
+        let hook = self.write_hooks.get(&scan.table).filter(|_| scan.indexed).cloned();
+        let scanned = self.rows.scan_with(move |meta| {
             let (mut slices, mut corrupt) = (Vec::with_capacity(locations.len()), Vec::new());
             for (slice, location) in scan.slices.iter().zip(&locations) {
-                let found = scan_slice(&rows, &*schema, &scan, slice, location)?;
+                let found = match &hook {
+                    Some(hook) => scan_indexed(meta, &**hook, &scan, slice, location)?,
+                    None => scan_slice(&rows, &*schema, &scan, slice, location)?,
+                };
                 corrupt
                     .extend(corrupt_rows(&scan, slice, &found).map(|it| (it, location.partition)));
                 slices.push(found);

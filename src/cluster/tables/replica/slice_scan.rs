@@ -20,7 +20,7 @@ use super::tombstone_spans::{SpanCache, TombstoneSpan};
 
 /// The maximum size of a scan response across all slices, in bytes. It is well below the message
 /// size limit.
-const SCAN_BYTES_MAX: usize = 2 << 20;
+pub(super) const SCAN_BYTES_MAX: usize = 2 << 20;
 
 /// The largest record that a scan returns unabridged on request, in bytes.
 pub(in crate::tables) const WHOLE_BYTES_MAX: usize = 32 << 10;
@@ -429,6 +429,7 @@ mod tests {
     fn digests() -> ScanRequest {
         ScanRequest {
             table: TableId::Objects,
+            indexed: false,
             slices: Vec::new(),
             prefix: Bytes::new(),
             delimiter: None,
