@@ -527,6 +527,16 @@ pub const NAMED: &[Bug] = &[
         "an open upload is not listed",
     ),
     test(
+        ("silence-confirms-part", "Silent replicas confirm a part that a scan omitted."),
+        ("catalog", "eventual_uploads::stale_replica_does_not_complete_an_upload_whose_part_is_deleted"),
+        "I4: a deleted part was completed",
+    ),
+    test(
+        ("minority-confirms-old-part", "An isolated replica completes a part of any age."),
+        ("catalog", "eventual_uploads::stale_replica_does_not_complete_an_upload_whose_part_is_deleted"),
+        "I4: a deleted part was completed",
+    ),
+    test(
         ("deleted-part-completes", "A completion uses a stale copy of a deleted part."),
         (
             "catalog",

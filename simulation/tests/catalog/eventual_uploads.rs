@@ -8,8 +8,9 @@ use quorate_cluster::tables::Level;
 use quorate_node::Node;
 use quorate_registry::BucketRecord;
 use quorate_simulation::body::ReadyBody;
+use quorate_simulation::network::LinkQuality;
 
-use super::{assert_object_size, with_cluster};
+use super::{TestCluster, assert_object_size, with_cluster};
 
 const PART_BYTES: usize = 30_000;
 
@@ -121,27 +122,70 @@ fn unreachable_upload_or_part_is_not_reported_as_missing() {
     }
 }
 
+/// An open upload with one part.
+struct OpenUpload {
+    key: Key,
+    id: UploadId,
+    part: CompletedPart,
+}
+
+impl OpenUpload {
+    async fn create(node: &Node, bucket: &BucketRecord, number: u32) -> Self {
+        let (uploads, mut body) = (node.catalog.uploads(), ReadyBody::new(vec![7; PART_BYTES]));
+        let key = Key::new(number.to_string()).unwrap();
+        let id = uploads.create(bucket, key.clone(), <_>::default()).await.unwrap().0;
+        let etag = Box::pin(uploads.put_part(bucket, &key, id, 1, &mut body)).await.unwrap().head.etag;
+        Self { key, id, part: CompletedPart { number: 1, etag, checksums: Vec::new() } }
+    }
+
+    async fn complete(&self, node: &Node, bucket: &BucketRecord) -> Result<(), CatalogError> {
+        let request = vec![self.part.clone()].into();
+        Box::pin(node.catalog.uploads().complete(bucket, &self.key, self.id, request)).await.map(drop)
+    }
+}
+
+/// Completes each upload through node 3, and isolates that node one message later each time. The last
+/// completions end before the isolation.
+async fn assert_none_completes(harness: &TestCluster, bucket: &BucketRecord, all: &[OpenUpload]) {
+    let (stale, latency) = (harness.node(3), Duration::from_millis(10));
+    let quality = LinkQuality { latency_min: latency, latency_max: latency, ..<_>::default() };
+    harness.links(&[3], &[1, 2], |from, to| harness.world().network().set_quality(from, to, quality));
+    for (step, upload) in (0_u32..).zip(all) {
+        harness.heal(&[3], &[1, 2]);
+        harness.sleep(10).await;
+        let isolate = async {
+            harness.world().time().sleep(latency * step + latency / 2).await;
+            harness.partition(&[3], &[1, 2]);
+        };
+
+        let (completed, ()) = futures_util::join!(upload.complete(&stale, bucket), isolate);
+
+        println!("step {step}: {completed:?}");
+        assert!(completed.is_err(), "I4: a deleted part was completed");
+    }
+}
+
 #[test]
 fn stale_replica_does_not_complete_an_upload_whose_part_is_deleted() {
     with_cluster(3, 5, |harness| async move {
-        let (bucket, key) =
-            (harness.bucket(Level::Eventual).await, Key::new("k".to_owned()).unwrap());
-        let (node, stale) = (harness.node(1), harness.node(3));
-        let (uploads, mut body) = (node.catalog.uploads(), ReadyBody::new(vec![7; PART_BYTES]));
-        let id = uploads.create(&bucket, key.clone(), <_>::default()).await.unwrap().0;
-        let part = uploads.put_part(&bucket, &key, id, 1, &mut body).await.unwrap();
+        let (bucket, node) = (harness.bucket(Level::Eventual).await, harness.node(1));
+        let (open, mut aborted) = (OpenUpload::create(&node, &bucket, 0).await, Vec::new());
+        for number in 1..=12 {
+            aborted.push(OpenUpload::create(&node, &bucket, number).await);
+        }
         harness.sleep(2).await;
         harness.pause_repair().await;
         harness.partition(&[3], &[1, 2]);
         harness.sleep(10).await;
-        uploads.abort(&bucket, &key, id).await.unwrap();
+        for OpenUpload { key, id, .. } in &aborted {
+            node.catalog.uploads().abort(&bucket, key, *id).await.unwrap();
+        }
         harness.sleep(1_800).await;
-        harness.heal(&[3], &[1, 2]);
-        harness.sleep(5).await;
 
-        let parts = vec![CompletedPart { number: 1, etag: part.head.etag, checksums: Vec::new() }];
-        let completed = stale.catalog.uploads().complete(&bucket, &key, id, parts.into()).await;
+        assert_none_completes(&harness, &bucket, &aborted).await;
 
-        assert!(completed.is_err(), "I4: a deleted part was completed");
+        // One silent replica does not prevent the completion of an old part.
+        open.complete(&node, &bucket).await.unwrap();
+        assert_object_size(&node, &bucket, &open.key, PART_BYTES).await;
     });
 }

@@ -60,7 +60,8 @@ impl Uploads<'_> {
         if listed.windows(2).any(|pair| pair[0].number >= pair[1].number) {
             return Err(CatalogError::InvalidPartOrder);
         }
-        let stored = self.find_parts(bucket, (key, upload), listed).await?;
+        let scanned = self.scan_all_parts(bucket, key, upload).await?;
+        let stored = self.find_parts(bucket, (key, upload), scanned, listed).await?;
         let chosen = choose_parts(stored, listed)?;
         self.check_customer_key(bucket, key, object, request).await?;
         self.check_part_keys(bucket, (key, upload), object, &chosen).await?;

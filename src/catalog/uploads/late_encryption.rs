@@ -135,7 +135,8 @@ impl Uploads<'_> {
         listed: &[CompletedPart],
     ) -> Result<(), CatalogError> {
         self.catalog.open_key(bucket, &open.key, &mut open.object.encryption, None).await?;
-        let stored = self.find_parts(bucket, (&open.key, open.upload), listed).await?;
+        let scanned = self.scan_all_parts(bucket, &open.key, open.upload).await?;
+        let stored = self.find_parts(bucket, (&open.key, open.upload), scanned, listed).await?;
         for StoredPart { summary, body, salt, .. } in stored.into_values() {
             let is_listed =
                 |part: &CompletedPart| part.number == summary.number && part.etag == summary.etag;

@@ -4,23 +4,29 @@
 //! nor `InvalidPart`. A sloppy read can miss an acknowledged row, so a missing row is searched for on
 //! all nodes that may have it. If the search is inconclusive, the request fails with an error that
 //! clients retry.
+//!
+//! A sloppy read can also return a part that the collector has deleted, and whose extents are freed.
+//! The collector writes its tombstones to a majority, so silent replicas never confirm a part. A
+//! minority suffices only for a recent part that the scan itself returned.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::try_join_all;
 
 use crate::error::CatalogError;
 use crate::row_keys::{after_part, part_number, part_row, parts_prefix, upload_row};
 use crate::rows::{UploadKind, UploadRow};
 use crate::service::ReplicationParams;
 use quorate_base::codec::decode_format;
+use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{
-    Level, Outcome, ReadDetail, ReplicaPlan, RowKey, ScanEntry, ScanPage, ScanQuery,
-    ScanVisibility, ServiceLevel, TableId,
+    Level, Outcome, ReadDetail, Record, ReplicaPlan, RowKey, ScanEntry, ScanPage, ScanQuery,
+    ScanVisibility, ServiceLevel, TableId, VersionOrder,
 };
 use quorate_registry::{BucketRecord, routing_of};
 
@@ -31,6 +37,25 @@ use super::parts::{CompletedPart, StoredPart};
 const WIDE_SCAN_DIVISOR: u32 = 8;
 /// The number of parts whose later records are searched for at once.
 const CONCURRENT_CHECKS: usize = 256;
+/// The age up to which a minority may complete a part, which keeps an isolated node writable. The
+/// collector waits 24 grace periods for such a node, which by default last at least a minute each.
+const RECENT_PART_AGE: Duration = Duration::from_secs(20 * 60);
+
+/// The parts that a scan returned.
+pub(super) struct ScannedParts {
+    parts: Vec<StoredPart>,
+    /// Whether the scan may have missed a write to a majority of the replicas.
+    may_be_stale: bool,
+}
+
+/// The reason to check that a part still exists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Doubt {
+    /// The scan omitted the part, as it omits a tombstone.
+    Omitted,
+    /// The part is not recent, and the scan may be stale.
+    Old,
+}
 
 impl Uploads<'_> {
     pub(super) async fn read_upload(
@@ -49,6 +74,14 @@ impl Uploads<'_> {
         Ok((read.row.ok_or(CatalogError::NoSuchUpload)?, read.served))
     }
 
+    /// Returns the weakest sloppy level at which the bucket's rows may have been written, if any.
+    pub(super) fn sloppy_level(&self, bucket: &BucketRecord) -> Option<Level> {
+        // The request may use a stricter level than the one at which the row was written.
+        let configured = self.catalog.registry.bucket_by_id(bucket.id).map(|it| it.level);
+        let levels = configured.into_iter().chain([bucket.level]).filter(|it| it.is_sloppy());
+        levels.min_by_key(|level| level.writes(usize::from(bucket.n)))
+    }
+
     /// Searches for an acknowledged record that a read at the bucket's level has missed.
     async fn search(
         &self,
@@ -56,11 +89,7 @@ impl Uploads<'_> {
         row: &RowKey,
         is_wanted: &(dyn Fn(&Bytes) -> bool + Sync),
     ) -> Result<Option<Bytes>, CatalogError> {
-        // The request may use a stricter level than the one at which the row was written.
-        let configured = self.catalog.registry.bucket_by_id(bucket.id).map(|it| it.level);
-        let n = usize::from(bucket.n);
-        let levels = configured.into_iter().chain([bucket.level]).filter(|it| it.is_sloppy());
-        let weakest = levels.min_by_key(|level| level.writes(n));
+        let (n, weakest) = (usize::from(bucket.n), self.sloppy_level(bucket));
         let Some(level) = weakest.filter(|_| !has_bug("upload-trusts-sloppy-read")) else {
             return Ok(None);
         };
@@ -75,21 +104,26 @@ impl Uploads<'_> {
         Ok(found)
     }
 
-    /// Returns an upload's parts by number. They include each acknowledged part in `listed`, up to
-    /// the first entry that is invalid.
+    /// Returns the `scanned` parts by number, corrected so that they include each acknowledged part in
+    /// `listed`, up to the first entry that is invalid.
     pub(super) async fn find_parts(
         &self,
         bucket: &BucketRecord,
         (key, upload): (&Key, UploadId),
+        scanned: ScannedParts,
         listed: &[CompletedPart],
     ) -> Result<BTreeMap<u16, StoredPart>, CatalogError> {
-        let parts = self.scan_parts(bucket, key, upload, 0, usize::from(u16::MAX)).await?;
+        let ScannedParts { parts, may_be_stale } = scanned;
         let mut parts: BTreeMap<u16, StoredPart> =
             parts.into_iter().map(|part| (part.summary.number, part)).collect();
-        let mut missed = Vec::new();
+        let (now, mut doubtful) = (self.catalog.coordinator.context().clock.wall(), Vec::new());
         for CompletedPart { number, etag, .. } in listed {
             let scanned = parts.get(number);
-            if scanned.is_some_and(|part| part.summary.etag == *etag) {
+            if let Some(part) = scanned.filter(|part| part.summary.etag == *etag) {
+                let age = Duration::from_millis(now.0.abs_diff(part.summary.modified.0));
+                if may_be_stale && age > RECENT_PART_AGE && !has_bug("minority-confirms-old-part") {
+                    doubtful.push((*number, part.order, Doubt::Old));
+                }
                 continue;
             }
             // The extents of a replaced part may have been freed, so only a newer record is valid.
@@ -101,31 +135,56 @@ impl Uploads<'_> {
             let row = part_row(bucket, key, upload, *number);
             let found = self.search(bucket, &row, &is_wanted).await?;
             let Some(part) = found.as_ref().and_then(decode) else { break };
-            missed.push((row, part));
+            doubtful.push((*number, part.order, Doubt::Omitted));
+            parts.insert(*number, part);
         }
         // A silent node delays each batch once.
-        while !missed.is_empty() {
-            let batch = missed.split_off(missed.len().saturating_sub(CONCURRENT_CHECKS));
-            let checks: Vec<_> =
-                batch.iter().map(|it| self.is_superseded(bucket, &it.0, &it.1)).collect();
-            let are_superseded = join_all(checks).await;
-            let valid = batch.into_iter().zip(are_superseded).filter(|it| !it.1);
-            parts.extend(valid.map(|((_, part), _)| (part.summary.number, part)));
+        for batch in doubtful.chunks(CONCURRENT_CHECKS) {
+            let mut checks = Vec::new();
+            for &(number, order, doubt) in batch {
+                let row = part_row(bucket, key, upload, number);
+                checks.push(self.is_superseded(bucket, row, order, doubt));
+            }
+            let are_superseded = try_join_all(checks).await?;
+            for ((number, ..), is_superseded) in batch.iter().zip(are_superseded) {
+                if is_superseded && !has_bug("deleted-part-completes") {
+                    parts.remove(number);
+                }
+            }
         }
         Ok(parts)
     }
 
-    /// Returns whether a responsive node has deleted or replaced `part`. A scan omits tombstones, so
-    /// a part that it lacks may be a stale copy whose extents have been freed.
-    async fn is_superseded(&self, bucket: &BucketRecord, row: &RowKey, part: &StoredPart) -> bool {
+    /// Returns whether the part that was written at `order` has been deleted or replaced. Fails if too
+    /// few replicas respond to rule out a deletion.
+    async fn is_superseded(
+        &self,
+        bucket: &BucketRecord,
+        row: RowKey,
+        order: VersionOrder,
+        doubt: Doubt,
+    ) -> Result<bool, CatalogError> {
         let is_later = |record: &Bytes| {
-            decode_format::<UploadRow>(record).is_ok_and(|it| it.version.order() > part.order)
+            decode_format::<UploadRow>(record).is_ok_and(|it| it.is_tombstone() || it.version.order() > order)
         };
         let coordinator = &self.catalog.coordinator;
-        let clock = &*coordinator.context().clock;
-        let until = deadline_in(clock, coordinator.patience().answer / WIDE_SCAN_DIVISOR);
-        let found = timeout_at(clock, until, Box::pin(self.search(bucket, row, &is_later))).await;
-        matches!(found, Some(Ok(Some(_)))) && !has_bug("deleted-part-completes")
+        if doubt == Doubt::Omitted {
+            // A replacement may be on a single node, so all nodes get some time to respond.
+            let clock = &*coordinator.context().clock;
+            let until = deadline_in(clock, coordinator.patience().answer / WIDE_SCAN_DIVISOR);
+            let search = Box::pin(self.search(bucket, &row, &is_later));
+            let is_found = matches!(timeout_at(clock, until, search).await, Some(Ok(Some(_))));
+            if is_found || has_bug("silence-confirms-part") {
+                return Ok(is_found);
+            }
+        }
+        let deletion = (usize::from(bucket.n), Level::Strict);
+        Ok(Box::pin(coordinator.search(&row, deletion, &is_later)).await?.is_some())
+    }
+
+    /// Scans all parts of an upload.
+    pub(super) async fn scan_all_parts(&self, bucket: &BucketRecord, key: &Key, upload: UploadId) -> Result<ScannedParts, CatalogError> {
+        Box::pin(self.scan_part_range(bucket, key, upload, 0, usize::from(u16::MAX))).await
     }
 
     /// Returns up to `max` parts with numbers greater than `after`.
@@ -137,7 +196,11 @@ impl Uploads<'_> {
         after: u16,
         max: usize,
     ) -> Result<Vec<StoredPart>, CatalogError> {
-        let mut parts = Vec::new();
+        Ok(self.scan_part_range(bucket, key, upload, after, max).await?.parts)
+    }
+
+    async fn scan_part_range(&self, bucket: &BucketRecord, key: &Key, upload: UploadId, after: u16, max: usize) -> Result<ScannedParts, CatalogError> {
+        let (mut parts, mut may_be_stale) = (Vec::new(), false);
         let mut from = after_part(key, upload, after);
         let mut wider = self.wider_levels(bucket, &upload_row(bucket, key, upload))?;
         while parts.len() < max {
@@ -153,6 +216,8 @@ impl Uploads<'_> {
                 shown: ScanVisibility::Ordinary,
             };
             let page = self.scan_widely(&query, &mut wider).await?;
+            let ServiceLevel { level, degraded } = page.served;
+            may_be_stale |= level.is_sloppy() && (degraded || level.reads(query.n) < majority(query.n));
             for entry in page.entries {
                 if let ScanEntry::Row { sort, record } = &entry
                     && let Some(number) = part_number(sort)
@@ -165,7 +230,7 @@ impl Uploads<'_> {
                 None => break,
             }
         }
-        Ok(parts)
+        Ok(ScannedParts { parts, may_be_stale })
     }
 
     /// Returns the levels that read all live replicas of `row` but one, and all of them. The result
