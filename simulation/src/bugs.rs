@@ -537,6 +537,16 @@ pub const NAMED: &[Bug] = &[
         "I4: a deleted part was completed",
     ),
     test(
+        ("completion-ignores-merged-abort", "A completion never reads its intent again."),
+        ("strong", "uploads::completion_learns_of_an_abort_from_the_write_of_its_intent"),
+        "an aborted upload was completed",
+    ),
+    test(
+        ("abort-trusts-merged-read", "An abort succeeds although its replicas differ."),
+        ("strong", "uploads::abort_succeeds_only_if_it_precedes_the_intent_on_a_majority"),
+        "an abort succeeded on a minority",
+    ),
+    test(
         ("deleted-part-completes", "A completion uses a stale copy of a deleted part."),
         (
             "catalog",

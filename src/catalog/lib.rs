@@ -126,7 +126,7 @@ pub use site_access::PurgeCursor;
 pub use start::CatalogParts;
 pub use uploads::{
     CompletedPart, CompletionRequest, ExpectedChecksum, ListParts, ListUploads, NewPart, PartsPage,
-    Uploads, UploadsPage,
+    PreparedCompletion, Uploads, UploadsPage,
 };
 pub use values::{
     KV_MEMBER_BYTES_MAX, KV_SET_MEMBERS_MAX, KV_VALUE_MAX, KvBase, KvBodyPermit, KvChange,

@@ -94,7 +94,7 @@ fn replica_responses() {
     messages(
         "replica responses",
         &[
-            ReplicaReply::Written { newer, quorum_status: state },
+            ReplicaReply::Written { newer, quorum_status: state, exact: false },
             ReplicaReply::Taken { durable: vec![true, false], pause_millis: 10 },
             ReplicaReply::Row { record: Some(bytes("record")) },
             ReplicaReply::Digest { digest: Some(ByteArray::new([7; 16])) },
@@ -125,7 +125,7 @@ fn coordinator_messages() {
     messages(
         "coordinator responses",
         &[
-            CoordinateReply::Written { record: bytes("record"), served },
+            CoordinateReply::Written { record: bytes("record"), served, exact: false },
             CoordinateReply::Unavailable { answered: 1, needed: 2, outcome, reason },
             CoordinateReply::StaleBucket,
         ],

@@ -908,7 +908,7 @@ fn late_completion_does_not_overwrite_a_newer_write() {
         let bucket = harness.bucket(Level::Strict).await;
         let key = Key::new(UPLOADED.as_bytes().to_vec()).unwrap();
         let mut overwritten = 0;
-        for millis in 20..80 {
+        for millis in 10..80 {
             let node = harness.node(1);
             let upload =
                 complete_and_disconnect(&node, &bucket, Duration::from_millis(millis)).await;

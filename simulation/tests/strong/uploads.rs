@@ -1,4 +1,4 @@
-//! Tests for aborts that race with conditional multipart completions. If the completion creates an
+//! Tests for aborts that race with multipart completions. If the completion creates an
 //! object, the abort must not succeed.
 
 use std::time::Duration;
@@ -7,8 +7,10 @@ use quorate_base::types::UploadId;
 use quorate_catalog::{CatalogError, CompletedPart, CompletionRequest, NewObject, WriteCondition};
 use quorate_cluster::tables::{Level, Outcome};
 use quorate_simulation::coverage::ArmedCrash;
+use quorate_simulation::network::LinkQuality;
+use quorate_store::Family;
 
-use crate::strong::harness::{TestCluster, TextBody, id, key, with_cluster};
+use crate::strong::harness::{TestCluster, TextBody, id, key, with_cluster, with_cluster_of};
 
 /// Creates an upload with one part, and returns its ID and the part list for completing it.
 async fn upload(harness: &TestCluster, name: &str) -> (UploadId, Vec<CompletedPart>) {
@@ -115,4 +117,69 @@ fn abort_fails_after_a_crashed_completion_created_the_object() {
             assert!(is_expected, "overwritten: {is_overwritten}, {aborted:?}");
         });
     }
+}
+
+#[test]
+fn completion_learns_of_an_abort_from_the_write_of_its_intent() {
+    // With four nodes, one of the gateways forwards its write.
+    with_cluster_of(4, 54, Level::Strong, |harness| async move {
+        let (bucket, key) = (&harness.bucket, key("k"));
+        for via in 1..=4 {
+            harness.sleep(15).await;
+            let (upload, parts) = upload(&harness, "k").await;
+            let (node, other) = (harness.node(via), harness.node(via % 4 + 1));
+            let prepared = node.catalog.uploads().prepare_completion(bucket, &key, upload).await;
+            harness.cluster.world().network().set_deaf(id(via), 1_000);
+            other.catalog.uploads().abort(bucket, &key, upload).await.unwrap();
+            harness.cluster.world().time().sleep(Duration::from_millis(10)).await;
+            harness.cluster.world().network().set_deaf(id(via), 0);
+
+            let completed = node.catalog.uploads().complete_prepared(bucket, prepared.unwrap(), parts.into()).await;
+
+            assert!(completed.is_err(), "an aborted upload was completed");
+            assert_eq!(harness.text(via, "k").await, None);
+        }
+    });
+}
+
+#[test]
+fn abort_succeeds_only_if_it_precedes_the_intent_on_a_majority() {
+    with_cluster(55, Level::Strong, |harness| async move {
+        let (upload, parts) = upload(&harness, "k").await;
+        harness.sleep(3).await;
+        let (world, bucket, key) = (harness.cluster.world(), &harness.bucket, key("k"));
+        let sleep = async |millis: u64| world.time().sleep(Duration::from_millis(millis)).await;
+        let delay = |from: u8, to: u8, millis: u64| {
+            let latency = Duration::from_millis(millis);
+            let quality = LinkQuality { latency_min: latency, latency_max: latency, ..<_>::default() };
+            world.network().set_quality(id(from), id(to), quality);
+        };
+        for (from, to) in [(1, 2), (2, 1), (1, 3), (3, 1), (2, 3), (3, 2)] {
+            delay(from, to, 20);
+        }
+        let second_replica = || {
+            let rows = harness.cluster.rows(id(2)).into_iter();
+            rows.filter(|((family, _), _)| *family == Family::Uploads).collect::<Vec<_>>()
+        };
+        let (open, one, three) = (second_replica(), harness.node(1), harness.node(3));
+        // The intent reaches only node 1. The abort writes to nodes 3 and 1, but reads 3 and 2.
+        let faults = async {
+            for (millis, permille) in [(33, 1_000), (40, 0)] {
+                sleep(millis).await;
+                world.network().set_deaf(id(2), permille);
+                world.network().set_deaf(id(3), permille);
+            }
+            delay(3, 1, 1_000);
+        };
+        let complete = Box::pin(one.catalog.uploads().complete(bucket, &key, upload, parts.into()));
+        let abort = Box::pin(async {
+            sleep(3).await;
+            three.catalog.uploads().abort(bucket, &key, upload).await.unwrap();
+            assert!(second_replica() != open, "an abort succeeded on a minority");
+        });
+
+        let (completed, (), ()) = futures_util::join!(complete, abort, faults);
+
+        assert!(completed.is_err(), "an aborted upload was completed");
+    });
 }

@@ -10,6 +10,7 @@ use quorate_cluster::tables::{Outcome, Record, ServiceLevel};
 use quorate_registry::BucketRecord;
 
 use super::handle::Uploads;
+use super::transition::ObservedUpload;
 
 /// The initial and the maximum interval for polling a concurrent completion.
 const POLL_BACKOFF: ExponentialBackoff =
@@ -49,10 +50,10 @@ impl Uploads<'_> {
         let kind = UploadKind::Upload { initiated, object, state: UploadState::Aborted };
         let row = upload_row(bucket, key, upload);
         let started_at = self.catalog.coordinator.context().now();
-        let (written, served) = self.write_upload(bucket, &row, kind, started_at).await?;
+        let written = self.write_transition(bucket, &row, kind, started_at).await?;
         let is_aborted = self.is_aborted(bucket, key, upload, &written).await;
         match is_aborted.map_err(CatalogError::after_durable_step)? {
-            true => Ok(served),
+            true => Ok(written.served),
             false => Err(CatalogError::NoSuchUpload),
         }
     }
@@ -64,19 +65,21 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        written: &UploadRow,
+        written: &ObservedUpload,
     ) -> Result<bool, CatalogError> {
         let clock = &self.catalog.coordinator.context().clock;
         let deadline = self.catalog.retry_deadline();
         let mut pause = POLL_BACKOFF.first();
         loop {
-            let (found, _) = self.read_upload(bucket, key, upload).await?;
+            let found = self.observe_upload(bucket, key, upload).await?;
+            // A read that finds a difference starts read repair, so a later read settles the race.
+            let is_first = self.excludes_intent(bucket, written) || self.excludes_intent(bucket, &found);
             // If the quorums do not overlap, the read can miss this request's own write.
-            let row = written.clone().merge(found);
+            let row = written.row.clone().merge(found.row);
             if !matches!(row.kind, UploadKind::Upload { state: UploadState::Aborted, .. }) {
                 return Ok(false);
             }
-            if row.conditional.values().all(|progress| *progress == AttemptProgress::Failed) {
+            if is_first && row.conditional.values().all(|progress| *progress == AttemptProgress::Failed) {
                 return Ok(true);
             }
             // A gateway marks the upload as completed only after it creates the object, and it may
@@ -87,7 +90,7 @@ impl Uploads<'_> {
             }
             if clock.monotonic() >= deadline {
                 let reason = format!(
-                    "cannot abort upload {upload}: a conditional completion was started and its \
+                    "cannot abort upload {upload}: a completion may have started and its \
                      outcome is unknown; check whether the object exists"
                 );
                 return Err(CatalogError::Unavailable { outcome: Outcome::Unknown, reason });

@@ -7,16 +7,17 @@ use crate::checksum::{Checksum, split_by_compatibility};
 use crate::condition::WriteCondition;
 use crate::encryption::{Encryption, MasterKeyRef};
 use crate::error::CatalogError;
-use crate::records::{NewObject, PartMetadata, PartSummary};
+use crate::records::{NewObject, PartMetadata, PartSummary, UploadSummary};
 use crate::rows::{BodyLocation, StoredObject};
 use quorate_base::cipher::{Salt, WrappingKey};
-use quorate_base::types::{Key, UploadId};
+use quorate_base::types::Key;
 use quorate_blob::ExtentRef;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::StorageAmount;
 
 use super::composite::multipart_etag;
 use super::handle::Uploads;
+use super::lookup::ScannedParts;
 use super::object_checksum::{ExpectedChecksum, object_checksum};
 use super::parts::{CompletedPart, StoredPart};
 
@@ -51,18 +52,26 @@ impl Uploads<'_> {
     pub(super) async fn assemble(
         &self,
         bucket: &BucketRecord,
-        key: &Key,
-        upload: UploadId,
-        object: &NewObject,
+        summary: &UploadSummary,
+        scanned: ScannedParts,
         request: &CompletionRequest,
+        declared_size: Option<u64>,
     ) -> Result<(StoredObject, Vec<ExtentRef>), CatalogError> {
+        let (key, upload, object) = (&summary.key, summary.upload, &summary.object);
         let listed = &request.parts[..];
         if listed.windows(2).any(|pair| pair[0].number >= pair[1].number) {
             return Err(CatalogError::InvalidPartOrder);
         }
-        let scanned = self.scan_all_parts(bucket, key, upload).await?;
         let stored = self.find_parts(bucket, (key, upload), scanned, listed).await?;
         let chosen = choose_parts(stored, listed)?;
+        let size: u64 = chosen.iter().map(|part| part.summary.size).sum();
+        if let Some(declared) = declared_size.filter(|declared| *declared != size) {
+            let reason = format!(
+                "The provided 'x-amz-mp-object-size' header value {declared} does not match what \
+                 was computed: {size}"
+            );
+            return Err(CatalogError::Refused { reason });
+        }
         self.check_customer_key(bucket, key, object, request).await?;
         self.check_part_keys(bucket, (key, upload), object, &chosen).await?;
         let etag = multipart_etag(chosen.iter().map(|part| part.summary.etag.as_str()))
@@ -86,7 +95,7 @@ impl Uploads<'_> {
             extents.extend(self.catalog.extents_of(bucket, &part.body).await?);
         }
         let metadata = StoredObject {
-            size: parts.iter().map(|part| part.size).sum(),
+            size,
             etag,
             headers: object.headers.clone(),
             checksums,

@@ -39,10 +39,9 @@ use bytes::Bytes;
 
 use crate::error::CatalogError;
 use crate::object_record::{PutReceipt, RecordUpdate};
-use crate::objects::extent_write_params;
-use crate::records::{NewObject, ObjectRecord, UploadSummary};
+use crate::records::{NewObject, ObjectRecord};
 use crate::row_keys::upload_row;
-use crate::rows::{ObjectRow, StoredObject, UploadKind, UploadRow, UploadState};
+use crate::rows::{ObjectRow, StoredObject, UploadKind, UploadState};
 use crate::versions::earliest_version_time;
 use quorate_base::causality::{HybridTime, Stamp};
 use quorate_base::env::mutation::{Mutation, is_planted};
@@ -55,10 +54,8 @@ use super::assembly::{CompletionRequest, check_same_parts};
 use super::current_record::CurrentRecord;
 use super::handle::Uploads;
 use super::object_checksum::check_same_checksum;
-
-/// The maximum number of attempts to assemble the parts. An attempt is repeated if it took so long
-/// that the parts' extents could have been garbage collected.
-const ASSEMBLY_ATTEMPTS_MAX: usize = 3;
+use super::preparation::PreparedCompletion;
+use super::transition::ObservedUpload;
 
 /// Whether this request started the completion or resumes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,18 +113,38 @@ impl Uploads<'_> {
         upload: UploadId,
         request: CompletionRequest,
     ) -> Result<PutReceipt, CatalogError> {
-        let (row, served) = self.read_upload(bucket, key, upload).await?;
-        let UploadKind::Upload { initiated, object, state } = row.kind else {
-            return Err(CatalogError::NoSuchUpload);
-        };
-        if state == UploadState::Open && object.late_generation().is_some() {
-            let open =
-                UploadSummary { key: key.clone(), upload, initiated, object: object.clone() };
+        let prepared = self.prepare_completion(bucket, key, upload).await?;
+        Box::pin(self.complete_prepared(bucket, prepared, request)).await
+    }
+
+    /// Works like [`Uploads::complete`] after [`Uploads::prepare_completion`].
+    #[doc(hidden)]
+    pub async fn complete_prepared(self, bucket: &BucketRecord, mut prepared: PreparedCompletion, request: CompletionRequest) -> Result<PutReceipt, CatalogError> {
+        let (key, upload) = (&prepared.summary.key.clone(), prepared.summary.upload);
+        if prepared.state != UploadState::Open {
+            // The pending read of the object record may hold the row's lock.
+            drop(prepared.inputs);
+            let (state, served) = (prepared.state, prepared.served);
+            return Box::pin(self.repeat_completion(bucket, key, upload, state, served, request)).await;
+        }
+        if prepared.summary.object.late_generation().is_some() {
+            // The parts must be read again after they have been replaced.
+            prepared.inputs = self.read_inputs(bucket, key, upload);
+            let open = prepared.summary.clone();
             Box::pin(self.encrypt_plaintext_parts(bucket, open, &request.parts)).await?;
         }
-        let properties = UploadProperties { initiated, object };
+        if !request.condition.is_always() {
+            return Box::pin(self.complete_conditionally(bucket, prepared, request)).await;
+        }
+        let intent = Box::pin(self.record_intent(bucket, prepared, &request)).await?;
+        let result = Box::pin(self.continue_completion(bucket, key, upload, Some(intent))).await;
+        result.map_err(CatalogError::after_durable_step)
+    }
+
+    /// Responds to a request for an upload whose completion has already started.
+    async fn repeat_completion(&self, bucket: &BucketRecord, key: &Key, upload: UploadId, state: UploadState, served: ServiceLevel, request: CompletionRequest) -> Result<PutReceipt, CatalogError> {
         match state {
-            UploadState::Aborted => Err(CatalogError::NoSuchUpload),
+            UploadState::Open |            UploadState::Aborted => Err(CatalogError::NoSuchUpload),
             UploadState::Completed { outcome_unknown: true, .. } => {
                 Err(unknown_outcome_error(upload))
             }
@@ -145,24 +162,6 @@ impl Uploads<'_> {
                 check_same_parts(&metadata, &request.parts)?;
                 check_same_checksum(&metadata.all_checksums(), request.checksum.as_ref())?;
                 let result = Box::pin(self.continue_completion(bucket, key, upload, None)).await;
-                result.map_err(CatalogError::after_durable_step)
-            }
-            UploadState::Open if !request.condition.is_always() => {
-                let attempt_count = row.conditional.len();
-                Box::pin(self.complete_conditionally(
-                    bucket,
-                    key,
-                    upload,
-                    properties,
-                    attempt_count,
-                    request,
-                ))
-                .await
-            }
-            UploadState::Open => {
-                let row = self.begin_completion(bucket, key, upload, properties, &request).await?;
-                let result =
-                    Box::pin(self.continue_completion(bucket, key, upload, Some(row))).await;
                 result.map_err(CatalogError::after_durable_step)
             }
         }
@@ -209,43 +208,6 @@ impl Uploads<'_> {
         self.write_upload(bucket, &row, kind, started_at).await.map(drop)
     }
 
-    /// Performs the first step, which records the intended object in the upload's row.
-    async fn begin_completion(
-        &self,
-        bucket: &BucketRecord,
-        key: &Key,
-        upload: UploadId,
-        properties: UploadProperties,
-        request: &CompletionRequest,
-    ) -> Result<UploadRow, CatalogError> {
-        let clock = &self.catalog.coordinator.context().clock;
-        // The minimum read grace period is several times this timeout, so the parts' extents still
-        // exist if an attempt finishes within the timeout.
-        let timeout = self.catalog.coordinator.patience().answer;
-        for _ in 0..ASSEMBLY_ATTEMPTS_MAX {
-            let read_at = clock.monotonic();
-            // Take the start time before a manifest is stored.
-            let started_at = self.catalog.coordinator.context().start_time();
-            let (object, extents) =
-                self.assemble(bucket, key, upload, &properties.object, request).await?;
-            let params = extent_write_params(bucket, key, started_at);
-            let object =
-                StoredObject { body: self.catalog.body_location(params, extents).await?, ..object };
-            let base = self.current_record_at_quorum(bucket, key).await?.map(|record| record.order);
-            if clock.monotonic().since(read_at) > timeout {
-                continue;
-            }
-            let state =
-                UploadState::Completing { metadata: Box::new(object), base, aborted: false };
-            let (row, kind) = (upload_row(bucket, key, upload), properties.with_state(state));
-            let (written, _) = self.write_upload(bucket, &row, kind, started_at).await?;
-            probe::crash_point("completion recorded, object not created");
-            return Ok(written);
-        }
-        let reason = "assembling the parts timed out".to_owned();
-        Err(CatalogError::SlowDown { reason })
-    }
-
     /// Continues a completion after its first step. `written` is the row that this request wrote,
     /// or `None` if another request took the first step.
     pub(crate) async fn continue_completion(
@@ -253,7 +215,7 @@ impl Uploads<'_> {
         bucket: &BucketRecord,
         key: &Key,
         upload: UploadId,
-        written: Option<UploadRow>,
+        written: Option<ObservedUpload>,
     ) -> Result<PutReceipt, CatalogError> {
         let attempt =
             if written.is_some() { CompletionAttempt::First } else { CompletionAttempt::Resumed };
@@ -261,12 +223,15 @@ impl Uploads<'_> {
             CompletionAttempt::First => Cow::Borrowed(bucket),
             CompletionAttempt::Resumed => without_fallbacks(bucket),
         };
-        let (found, served) = self.read_upload(&read_bucket, key, upload).await?;
-        // Other requests may have started or continued a completion. All of them follow the merged
-        // row.
-        let row = match written {
-            Some(written) => written.merge(found),
-            None => found,
+        let (row, served) = match written {
+            Some(intent) if self.excludes_abort(bucket, &intent) => (intent.row, intent.served),
+            // Other requests may have started or continued a completion. All of them follow the
+            // merged row.
+            Some(intent) => {
+                let (found, served) = self.read_upload(&read_bucket, key, upload).await?;
+                (intent.row.merge(found), served)
+            }
+            None => self.read_upload(&read_bucket, key, upload).await?,
         };
         let stamp = row.version.stamp;
         let UploadKind::Upload { initiated, object, state } = row.kind else {
@@ -333,7 +298,12 @@ impl Uploads<'_> {
         pending: PendingCompletion,
     ) -> Result<PutReceipt, CatalogError> {
         let served = ServiceLevel { level: bucket.level, degraded: false };
-        let receipt = match self.current_record(read_bucket, key).await? {
+        let current = match bucket.level {
+            // The Paxos round reads the record itself.
+            Level::Strong => None,
+            _ => self.current_record(read_bucket, key).await?,
+        };
+        let receipt = match current {
             _ if bucket.level == Level::Strong => {
                 self.create_with_paxos(bucket, key, &pending).await?
             }

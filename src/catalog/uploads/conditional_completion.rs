@@ -39,6 +39,7 @@ use quorate_registry::BucketRecord;
 use super::assembly::CompletionRequest;
 use super::completion::{UploadProperties, is_same_completion, unknown_outcome_error};
 use super::handle::Uploads;
+use super::preparation::PreparedCompletion;
 
 /// The maximum number of conditional attempts recorded per upload. Most failing attempts stop at
 /// the initial check and are not recorded.
@@ -64,17 +65,17 @@ struct AttemptRecord {
 }
 
 impl Uploads<'_> {
-    /// Creates the object in a single step if the precondition holds. `attempt_count` is the number
-    /// of attempts that the upload has already recorded.
+    /// Creates the object in a single step if the precondition holds.
     pub(super) async fn complete_conditionally(
         &self,
         bucket: &BucketRecord,
-        key: &Key,
-        upload: UploadId,
-        properties: UploadProperties,
-        attempt_count: usize,
+        prepared: PreparedCompletion,
         request: CompletionRequest,
     ) -> Result<PutReceipt, CatalogError> {
+        let PreparedCompletion { summary, declared_size, attempt_count, inputs, .. } = prepared;
+        let (key, upload) = (&summary.key, summary.upload);
+        // The pending read of the object record may hold the row's lock, so it must end first.
+        let parts = inputs.await?.parts;
         if attempt_count >= ATTEMPTS_MAX {
             let reason = format!(
                 "too many conditional completions of upload {upload} have failed; start a new \
@@ -95,7 +96,7 @@ impl Uploads<'_> {
             };
         let started_at = self.catalog.coordinator.context().now();
         let (object, extents) =
-            self.assemble(bucket, key, upload, &properties.object, &request).await?;
+            self.assemble(bucket, &summary, parts, &request, declared_size).await?;
         if let Some(rejection) = rejection
             && self.catalog.version_of_completion(bucket, key, &object).await?.is_none()
         {
@@ -107,6 +108,7 @@ impl Uploads<'_> {
         let operation =
             OperationId::from_bytes(self.catalog.coordinator.context().entropy.next_id());
         let row = upload_row(bucket, key, upload);
+        let properties = UploadProperties { initiated: summary.initiated, object: summary.object };
         let open = properties.clone().with_state(UploadState::Open);
         let attempt = AttemptRecord { row, upload: open, operation, started_at };
         let target =

@@ -25,13 +25,14 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{
-    Level, Outcome, ReadDetail, Record, ReplicaPlan, RowKey, ScanEntry, ScanPage, ScanQuery,
+    HeldBy, Level, Outcome, ReadDetail, Record, ReplicaPlan, RowKey, ScanEntry, ScanPage, ScanQuery,
     ScanVisibility, ServiceLevel, TableId, VersionOrder,
 };
 use quorate_registry::{BucketRecord, routing_of};
 
 use super::handle::Uploads;
 use super::parts::{CompletedPart, StoredPart};
+use super::transition::ObservedUpload;
 
 /// The ratio of the request timeout to the wait for more replicas than the bucket's level requires.
 const WIDE_SCAN_DIVISOR: u32 = 8;
@@ -64,14 +65,20 @@ impl Uploads<'_> {
         key: &Key,
         upload: UploadId,
     ) -> Result<(UploadRow, ServiceLevel), CatalogError> {
+        self.observe_upload(bucket, key, upload).await.map(|it| (it.row, it.served))
+    }
+
+    pub(super) async fn observe_upload(&self, bucket: &BucketRecord, key: &Key, upload: UploadId) -> Result<ObservedUpload, CatalogError> {
         let row = upload_row(bucket, key, upload);
         let mut read =
             self.catalog.read(&row, ReplicationParams::of(bucket), ReadDetail::Record).await?;
         if read.row.is_none() {
             let found = self.search(bucket, &row, &|_| true).await?;
             read.row = found.as_ref().map(|record| decode_format(record)).transpose()?;
+            read.held_by = HeldBy::Minority;
         }
-        Ok((read.row.ok_or(CatalogError::NoSuchUpload)?, read.served))
+        let row = read.row.ok_or(CatalogError::NoSuchUpload)?;
+        Ok(ObservedUpload { row, served: read.served, held_by: read.held_by })
     }
 
     /// Returns the weakest sloppy level at which the bucket's rows may have been written, if any.

@@ -12,9 +12,12 @@ mod list;
 mod lookup;
 mod object_checksum;
 mod parts;
+mod preparation;
+mod transition;
 
 pub use assembly::CompletionRequest;
 pub use handle::Uploads;
 pub use list::{ListParts, ListUploads, PartsPage, UploadsPage};
 pub use object_checksum::ExpectedChecksum;
 pub use parts::{CompletedPart, NewPart};
+pub use preparation::PreparedCompletion;

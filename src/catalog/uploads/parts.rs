@@ -5,9 +5,8 @@
 //! request can therefore finish an interrupted completion, and a retry gets the same response.
 //!
 //! # Failure cases
-//! - *An abort races with a completion.* Each records its intent on a majority of the replicas and
-//!   then checks for the other's intent, so at least one of them sees both. Either the completion
-//!   creates no object, or the abort does not report success.
+//! - *An abort races with a completion.* Either the completion creates no object, or the abort does
+//!   not report success. See [`transition`](super::transition).
 //! - *The completion is conditional.* The upload records that an attempt is in progress, and the
 //!   abort waits until the attempt succeeds or fails. If neither happens, for example after a
 //!   crash, the outcome is unknown.

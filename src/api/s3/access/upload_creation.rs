@@ -91,8 +91,16 @@ impl Call {
     ) -> Result<(Self, UploadSummary), S3Error> {
         let bucket = self.access.target()?.bucket_for_lookup();
         let found = self.catalog().uploads().get_as_created(bucket, key, upload).await?;
-        let access = self.access.with_upload(UploadCreation::from_summary(&found))?;
-        Ok((Self { access, ..self }, found))
+        Ok((self.authorize_for(&found)?, found))
+    }
+
+    /// Completes the authorization of the request for an upload that the caller has read.
+    ///
+    /// # Errors
+    /// Returns `AccessDenied` if the action is not allowed.
+    pub(crate) fn authorize_for(self, upload: &UploadSummary) -> Result<Self, S3Error> {
+        let access = self.access.with_upload(UploadCreation::from_summary(upload))?;
+        Ok(Self { access, ..self })
     }
 
     /// Works like [`Call::authorize_upload`], but also accepts an aborted upload, because clients repeat
@@ -107,7 +115,6 @@ impl Call {
     ) -> Result<Self, S3Error> {
         let bucket = self.access.target()?.bucket_for_lookup();
         let found = self.catalog().uploads().get_in_any_state(bucket, key, upload).await?;
-        let access = self.access.with_upload(UploadCreation::from_summary(&found))?;
-        Ok(Self { access, ..self })
+        self.authorize_for(&found)
     }
 }

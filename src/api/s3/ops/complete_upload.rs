@@ -11,8 +11,8 @@ use crate::s3::request::conditions;
 use crate::s3::xml::{self, Element, Schema, Xml};
 use quorate_base::types::{Key, UploadId};
 use quorate_catalog::{
-    CatalogError, Checksum, ChecksumAlgorithm, ChecksumKind, CompletedPart, CompletionRequest,
-    ExpectedChecksum, ListParts, WriteCondition,
+    Checksum, ChecksumAlgorithm, ChecksumKind, CompletedPart, CompletionRequest,
+    ExpectedChecksum, PreparedCompletion, WriteCondition,
 };
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};
@@ -76,30 +76,31 @@ impl CompleteMultipartUpload {
         call.access.check_condition(call.catalog(), &self.key, &self.condition, None).await?;
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let parts = parse(&document)?;
-        let (call, upload_summary) = call.authorize_upload(&self.key, self.upload).await?;
-        let upload_encryption = upload_summary.object.encryption.as_deref();
+        let (uploads, bucket) = (call.catalog().uploads(), call.access.target()?.bucket_for_lookup());
+        let mut prepared = uploads.prepare_completion(bucket, &self.key, self.upload).await?;
+        prepared.declared_size = self.size;
+        let call = call.authorize_for(&prepared.summary)?;
+        let upload_encryption = prepared.summary.object.encryption.as_deref();
         encryption::check_not_blocked(&call, upload_encryption)?;
         encryption::check_repeated(&call.request, upload_encryption)?;
         let early_headers = encryption::headers(upload_encryption, &call.request);
         let owned_call = call.clone();
-        let work = async move { self.complete(&owned_call, parts).await };
+        let work = async move { self.complete(&owned_call, prepared, parts).await };
         keepalive::respond(&call, LateFailure::ErrorDocument, early_headers, work).await
     }
 
     async fn complete(
         self,
         call: &Call,
+        prepared: PreparedCompletion,
         parts: Vec<CompletedPart>,
     ) -> Result<OperationOutput, S3Error> {
         let bucket = call.bucket()?;
         let catalog = call.catalog();
-        if let Some(size) = self.size {
-            self.check_size(call, &parts, size).await?;
-        }
-        let Self { key, upload, checksum, condition, .. } = self;
+        let Self { key, checksum, condition, .. } = self;
         let clients_key = encryption::OBJECT_KEY_HEADERS.parse(&call.request)?;
         let completion = CompletionRequest { parts, checksum, condition, clients_key };
-        let receipt = catalog.uploads().complete(bucket, &key, upload, completion).await?;
+        let receipt = catalog.uploads().complete_prepared(bucket, prepared, completion).await?;
         call.announce_write("CompleteMultipartUpload", &receipt.head);
         let mut xml = Xml::document("CompleteMultipartUploadResult");
         xml.text("Location", &reply::location(&call.request));
@@ -114,48 +115,6 @@ impl CompleteMultipartUpload {
         let headers =
             version_header.into_iter().chain(expiration_header).chain(encryption_headers).collect();
         Ok(OperationOutput { document: xml, served: receipt.served, headers })
-    }
-
-    /// Checks the total size of the listed parts against `x-amz-mp-object-size`. The check is
-    /// skipped if the upload no longer exists, so that a retried completion receives the original
-    /// response.
-    async fn check_size(
-        &self,
-        call: &Call,
-        listed: &[CompletedPart],
-        size: u64,
-    ) -> Result<(), S3Error> {
-        let (mut after, mut sum) = (0, 0u64);
-        loop {
-            let request = ListParts { after, max: 1000 };
-            let page = match call
-                .catalog()
-                .uploads()
-                .list_parts(call.bucket()?, &self.key, self.upload, request)
-                .await
-            {
-                Err(CatalogError::NoSuchUpload) => return Ok(()),
-                page => page?,
-            };
-            for part in &page.parts {
-                // `parse` has checked that the list is sorted.
-                if listed.binary_search_by_key(&part.number, |named| named.number).is_ok() {
-                    sum = sum.saturating_add(part.size);
-                }
-                after = part.number;
-            }
-            if !page.truncated || page.parts.is_empty() {
-                break;
-            }
-        }
-        if sum == size {
-            return Ok(());
-        }
-        let message = format!(
-            "The provided 'x-amz-mp-object-size' header value {size} does not match what was \
-             computed: {sum}"
-        );
-        Err(S3Error::with(Code::InvalidRequest, message))
     }
 }
 

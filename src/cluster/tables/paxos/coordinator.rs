@@ -74,8 +74,15 @@ impl Coordinator {
     ) -> Result<WriteReceipt, ReplicationError> {
         match write.level == Level::Strong && row.table.has_rounds() {
             true => self.write_with_paxos(row, write).await,
-            false => self.quorum.write(row, write).await,
+            false => self.quorum.write(row, write).await.map(|(receipt, _)| receipt),
         }
+    }
+
+    /// Works like [`Coordinator::write`] for a row of the uploads table. [`HeldBy::Quorum`] means that
+    /// a majority of the replicas had nothing to add when they merged the record.
+    #[doc(hidden)]
+    pub async fn write_and_compare(&self, row: &RowKey, write: NewWrite) -> Result<(WriteReceipt, HeldBy), ReplicationError> {
+        self.quorum.write(row, write).await
     }
 
     /// Writes a record unconditionally through Paxos.

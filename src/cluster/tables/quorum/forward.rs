@@ -30,6 +30,7 @@ use quorate_base::types::{FailureCause, NodeId};
 use quorate_network::net::Message;
 
 use super::QuorumCoordinator;
+use super::read::HeldBy;
 use super::response_times::RequestKind;
 use super::write::{NewWrite, WriteReceipt};
 
@@ -59,7 +60,7 @@ impl LastResponses {
 /// The result of asking one node to coordinate a write.
 pub(super) enum WriteAttempt {
     /// The write succeeded.
-    Done(WriteReceipt),
+    Done(WriteReceipt, HeldBy),
     /// The node changed nothing, so another node may be tried.
     TryNext(ReplicationError),
     /// The node was unreachable or declined to coordinate the write, so another node may be tried.
@@ -158,8 +159,9 @@ impl QuorumCoordinator {
         let reply = decode_message::<CoordinateReply>(body)
             .map_err(|error| plan.write_error(0, Outcome::Unknown, &error))?;
         match reply {
-            CoordinateReply::Written { record, served } => {
-                Ok(WriteAttempt::Done(WriteReceipt { record, served }))
+            CoordinateReply::Written { record, served, exact } => {
+                let held_by = if exact { HeldBy::Quorum } else { HeldBy::Minority };
+                Ok(WriteAttempt::Done(WriteReceipt { record, served }, held_by))
             }
             CoordinateReply::Unavailable { answered, needed, outcome, reason } => {
                 Err(ReplicationError::Unavailable { answered, needed, outcome, reason })

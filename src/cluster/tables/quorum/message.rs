@@ -36,7 +36,13 @@ pub(crate) struct CoordinateRequest {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum CoordinateReply {
     /// The write is durable on a quorum. `record` includes its assigned version.
-    Written { record: Bytes, served: ServiceLevel },
+    Written {
+        record: Bytes,
+        served: ServiceLevel,
+        /// Whether a majority of the replicas reported that they stored exactly `record`.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        exact: bool,
+    },
     /// The write did not reach its quorum.
     Unavailable { answered: usize, needed: usize, outcome: Outcome, reason: String },
     /// The bucket is being deleted or was changed. Nothing was written.

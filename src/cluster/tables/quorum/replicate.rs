@@ -34,6 +34,8 @@ static FALLBACK_WRITES: std::sync::LazyLock<prometheus::IntCounter> =
 pub(super) enum Remark {
     /// The replica merged the write, but already held this newer version.
     Newer(Box<Version>),
+    /// The replica stored exactly the written record.
+    Exact,
     /// The replica did not confirm the write.
     Rejection(Rejection),
 }
@@ -153,6 +155,7 @@ fn classify_reply(reply: ReplicaReply) -> (WriteAnswer, Option<Remark>) {
         ReplicaReply::Written { quorum_status: QuorumStatus::Rebuilding, .. } => {
             return (WriteAnswer::Uncertain, Some(rebuilding_remark()));
         }
+        ReplicaReply::Written { exact: true, .. } => return (WriteAnswer::Durable, Some(Remark::Exact)),
         ReplicaReply::Written { newer, .. } => {
             return (WriteAnswer::Durable, newer.map(Remark::Newer));
         }

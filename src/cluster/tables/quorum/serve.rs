@@ -20,7 +20,7 @@ use crate::tables::replica::hooks::{RowWrite, WritePurpose};
 use crate::tables::replica::key_intervals::end_of_segment;
 use crate::tables::replica::local::WriteResult;
 use crate::tables::replica::message::{
-    HandoffRow, QuorumStatus, ReadDetail, ReplicaReply, ReplicaRequest, ScanRequest,
+    HandoffRow, ReadDetail, ReplicaReply, ReplicaRequest, ScanRequest,
 };
 use crate::tables::replica::mode::ReplicationMode;
 use crate::tables::replica::replica_set::ReplicaSet;
@@ -28,10 +28,9 @@ use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::scan_codec::{SliceRows, encode_slices};
 use crate::tables::replica::slice_scan::SliceLocation;
 use crate::tables::replica::table::TableId;
-use crate::tables::replica::version::Version;
 use crate::tables::replica::votes::acceptor::VoteRequest;
 
-use super::{NewWrite, QuorumCoordinator};
+use super::{HeldBy, NewWrite, QuorumCoordinator, WriteReceipt};
 
 fn decode_request<T: serde::de::DeserializeOwned>(body: &[u8]) -> Result<T, HandlerError> {
     decode_message(body).map_err(|error| HandlerError::Refused(error.to_string()))
@@ -164,7 +163,12 @@ impl QuorumCoordinator {
         if matches!(written, Err(ReplicationError::Moved)) {
             return Ok(self.stale_layout_reply(table, partition));
         }
-        write_reply(written.map(|result| result.newer), self.quorum_status(partition))
+        write_reply(written.map(|result| ReplicaReply::Written {
+            // The coordinator relies on this field as it would on a read.
+            exact: table == TableId::Uploads && !result.knew_more && self.replica.electorates().is_trusted(),
+            newer: result.newer.map(Box::new),
+            quorum_status: self.quorum_status(partition),
+        }))
     }
 
     /// Merges a batch of rows that a peer hands off, from hints or from an exchange.
@@ -406,11 +410,10 @@ impl QuorumCoordinator {
 }
 
 fn write_reply(
-    written: Result<Option<Version>, ReplicationError>,
-    quorum_status: QuorumStatus,
+    written: Result<ReplicaReply, ReplicationError>,
 ) -> Result<ReplicaReply, HandlerError> {
     match written {
-        Ok(newer) => Ok(ReplicaReply::Written { newer: newer.map(Box::new), quorum_status }),
+        Ok(reply) => Ok(reply),
         Err(ReplicationError::Busy(reason)) => Ok(ReplicaReply::Busy { reason }),
         Err(ReplicationError::ClockSkew(reason)) => Ok(ReplicaReply::ClockSkew { reason }),
         Err(ReplicationError::Rejected(reason) | ReplicationError::TooLate(reason)) => {
@@ -429,9 +432,9 @@ fn write_reply(
     }
 }
 
-fn coordinate_reply(written: Result<super::WriteReceipt, ReplicationError>) -> CoordinateReply {
+fn coordinate_reply(written: Result<(WriteReceipt, HeldBy), ReplicationError>) -> CoordinateReply {
     match written {
-        Ok(receipt) => CoordinateReply::Written { record: receipt.record, served: receipt.served },
+        Ok((WriteReceipt { record, served }, held_by)) => CoordinateReply::Written { record, served, exact: held_by == HeldBy::Quorum },
         Err(ReplicationError::Unavailable { answered, needed, outcome, reason }) => {
             CoordinateReply::Unavailable { answered, needed, outcome, reason }
         }

@@ -13,10 +13,12 @@ use crate::tables::replica::local::CallerWaiting;
 use crate::tables::replica::message::QuorumStatus;
 use crate::tables::replica::message::ReplicaReply;
 use crate::tables::replica::row_key::RowKey;
+use crate::tables::replica::table::TableId;
 use crate::tables::replica::version::Version;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_base::env::{metrics, probe, timeout_at};
+use quorate_base::consensus::majority;
+use quorate_base::env::{deadline_in, metrics, probe, timeout_at};
 use quorate_base::ring::Epoch;
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
 use quorate_store::StoreError;
@@ -26,6 +28,7 @@ use super::fanout::{Fanout, LocalWrite, WriteResponse};
 use super::forward::WriteAttempt;
 use super::level::{Level, ServiceLevel};
 use super::plan::ReplicaPlan;
+use super::read::HeldBy;
 use super::replicate::{Rejection, Remark, VersionedRow, quorum_error, rebuilding_remark};
 use super::response_times::RequestKind;
 use super::tally::WriteAnswer;
@@ -98,11 +101,13 @@ struct ReplicatedWrite {
     served: ServiceLevel,
     /// The highest version that a replica already held, if it is newer than this write.
     newer: Option<Version>,
+    /// The number of other replicas that reported that they stored exactly this record.
+    exact: usize,
 }
 
 impl QuorumCoordinator {
     /// Writes a record to the replicas of `row`. At sloppy consistency levels, fallback nodes take
-    /// the place of unreachable replicas.
+    /// the place of unreachable replicas. Also returns who is known to have stored exactly that record.
     ///
     /// # Errors
     /// Returns [`ReplicationError::Unavailable`], which states whether the write may have taken
@@ -111,7 +116,7 @@ impl QuorumCoordinator {
         &self,
         row: &RowKey,
         write: NewWrite,
-    ) -> Result<WriteReceipt, ReplicationError> {
+    ) -> Result<(WriteReceipt, HeldBy), ReplicationError> {
         let mut retry = self.new_retry_state();
         let result = loop {
             let plan = ReplicaPlan::for_row(&self.layout, row, write.n, write.level)?;
@@ -141,7 +146,7 @@ impl QuorumCoordinator {
         plan: &ReplicaPlan,
         row: &RowKey,
         write: &NewWrite,
-    ) -> Result<WriteReceipt, ReplicationError> {
+    ) -> Result<(WriteReceipt, HeldBy), ReplicationError> {
         self.context.check_clock()?;
         let mut failures = ReplicaFailures::default();
         let mut last = None;
@@ -155,7 +160,7 @@ impl QuorumCoordinator {
             let candidate = candidates.remove(0);
             let attempt = if candidate == self.context.node {
                 match self.coordinate_write(plan, row, write).await {
-                    Ok(receipt) => WriteAttempt::Done(receipt),
+                    Ok((receipt, held_by)) => WriteAttempt::Done(receipt, held_by),
                     Err(error) if is_node_specific(&error) => WriteAttempt::TryNext(error),
                     Err(error) => return Err(error),
                 }
@@ -163,7 +168,7 @@ impl QuorumCoordinator {
                 self.forward_to(candidate, plan, row, write).await?
             };
             match attempt {
-                WriteAttempt::Done(receipt) => return Ok(receipt),
+                WriteAttempt::Done(receipt, held_by) => return Ok((receipt, held_by)),
                 WriteAttempt::NotAccepted(cause) => {
                     last = Some(plan.write_error(0, Outcome::None, &cause));
                     failures.push(candidate, cause);
@@ -206,7 +211,7 @@ impl QuorumCoordinator {
         plan: &ReplicaPlan,
         row: &RowKey,
         write: &NewWrite,
-    ) -> Result<WriteReceipt, ReplicationError> {
+    ) -> Result<(WriteReceipt, HeldBy), ReplicationError> {
         // With a single replica, no other node has to accept this node's timestamps.
         if plan.owners.len() > 1 {
             self.context.check_own_timestamps().map_err(|error| self.with_own_name(error))?;
@@ -215,7 +220,7 @@ impl QuorumCoordinator {
         loop {
             let first = above.is_none();
             let replicated = self.version_and_replicate(plan, row, write, above.as_ref()).await;
-            let ReplicatedWrite { record, served, newer } = match replicated {
+            let ReplicatedWrite { record, served, newer, exact } = match replicated {
                 Ok(replicated) => replicated,
                 // If the second attempt fails, the outcome is unknown, because some replicas may
                 // hold the first attempt.
@@ -228,9 +233,27 @@ impl QuorumCoordinator {
                     probe::sometimes("a write is versioned again above a newer write");
                     above = Some(newer);
                 }
-                _ => return Ok(WriteReceipt { record, served }),
+                _ if row.table == TableId::Uploads && !plan.level.is_sloppy() => {
+                    let held_by = Box::pin(self.held_by(plan, row, &record, exact)).await;
+                    return Ok((WriteReceipt { record, served }, held_by));
+                }
+                _ => return Ok((WriteReceipt { record, served }, HeldBy::Minority)),
             }
         }
+    }
+
+    /// Returns whether a majority has stored exactly `record`, given that `others` of the peers have.
+    async fn held_by(&self, plan: &ReplicaPlan, row: &RowKey, record: &Bytes, others: usize) -> HeldBy {
+        let is_majority = match majority(plan.owners.len()).saturating_sub(others) {
+            0 => true,
+            1 => {
+                let (clock, read) = (&*self.context.clock, self.own_copy(row, usize::from(plan.n)));
+                let own = timeout_at(clock, deadline_in(clock, self.timeouts.hedge), read).await;
+                own.flatten().is_some_and(|own| own.record.as_ref() == Some(record))
+            }
+            _ => false,
+        };
+        if is_majority { HeldBy::Quorum } else { HeldBy::Minority }
     }
 
     /// Assigns a version above `above` and replicates the record until the outcome is known.
@@ -292,11 +315,16 @@ impl QuorumCoordinator {
             _ => None,
         });
         let newer = newer.max_by_key(|newer| newer.order()).cloned();
+        let exact = fanout.responses().iter().filter(|it| {
+            let is_peer = it.node != self.context.node && plan.is_owner(it.node);
+            is_peer && matches!(it.remark, Some(Remark::Exact))
+        });
+        let exact = exact.count();
         if !fanout.continue_in_background(&self.background_permits) {
             LATE_DROPPED.inc();
         }
         probe::crash_point("write reached its quorum, response not sent");
-        Ok(ReplicatedWrite { record, served, newer })
+        Ok(ReplicatedWrite { record, served, newer, exact })
     }
 
     /// Returns the role in which this node stores a write that it coordinates: replica or fallback

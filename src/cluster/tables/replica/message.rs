@@ -129,6 +129,9 @@ pub(crate) enum ReplicaReply {
         newer: Option<Box<Version>>,
         #[serde(rename = "standing")]
         quorum_status: QuorumStatus,
+        /// Whether the merge added nothing to the record. It is reported only for uploads.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        exact: bool,
     },
     /// Whether each row is now durable, and how long the sender should pause before the next batch.
     Taken { durable: Vec<bool>, pause_millis: u32 },
