@@ -547,6 +547,11 @@ pub const NAMED: &[Bug] = &[
         "an abort succeeded on a minority",
     ),
     test(
+        ("self-copy-trusts-opened-source", "A self-copy checks its source only once."),
+        ("costs", "round_trips::conditional_self_copy_keeps_the_body_and_is_atomic"),
+        "a copy changed another object",
+    ),
+    test(
         ("deleted-part-completes", "A completion uses a stale copy of a deleted part."),
         (
             "catalog",

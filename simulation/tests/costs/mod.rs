@@ -14,6 +14,7 @@ mod object_health;
 mod reads;
 mod registry;
 mod saturation;
+mod round_trips;
 mod segments;
 mod sites;
 mod uploads;
