@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use quorate_base::types::UploadId;
 use quorate_catalog::{CompletedPart, ListUploads};
@@ -10,10 +11,12 @@ use quorate_cluster::tables::Level;
 use quorate_registry::BucketRecord;
 use quorate_simulation::body::ReadyBody;
 use quorate_simulation::cluster::ClusterOptions;
+use quorate_store::Batch;
 
 use super::{TestCluster, assert_flat, cost_of, key, options, run};
 
 const INDEX: &[u8] = b"jobs/current-upload/";
+const STATE: &[u8] = b"jobs/state";
 
 async fn create(harness: &TestCluster, bucket: &BucketRecord, number: u32) -> UploadId {
     let catalog = &harness.node(0).catalog;
@@ -83,20 +86,18 @@ fn uploads_of_an_earlier_release_are_listed_and_indexed() {
             keys.filter(|(_, key)| key.starts_with(INDEX)).collect::<Vec<_>>()
         };
         let expected = entries();
-        harness.crash(0);
         // An earlier release neither adds nor removes entries, and drops the state's field.
-        harness.cluster.edit_rows(node, |rows| {
-            let (family, entry) = &expected[0];
-            let value = rows.remove(&expected[0]).unwrap();
-            for stale in 0..2_000_u16 {
-                let key = [&entry[..], &stale.to_be_bytes()[..]].concat();
-                rows.insert((*family, key.into()), value.clone());
-            }
-            let state = rows.get_mut(&(*family, "jobs/state".into())).unwrap();
-            let mut bytes = state.to_vec();
-            bytes[state.windows(7).position(|it| it == b"upload_").unwrap()] = b'_';
-            *state = bytes.into();
-        });
+        let (mut batch, (family, entry)) = (Batch::new(), expected[0].clone());
+        for stale in 0..2_000_u16 {
+            batch.put(family, [&entry[..], &stale.to_be_bytes()[..]].concat(), Bytes::new());
+        }
+        batch.delete(family, entry);
+        let mut state = harness.cluster.rows(node)[&(family, Bytes::from_static(STATE))].to_vec();
+        let field = state.windows(7).position(|it| it == b"upload_").unwrap();
+        state[field] = b'_';
+        batch.put(family, STATE, state);
+        harness.node(0).coordinator.replica().rows().commit(batch).await.unwrap();
+        harness.crash(0);
         harness.cluster.start(node);
 
         for _ in 0..500 {
