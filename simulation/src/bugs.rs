@@ -528,12 +528,18 @@ pub const NAMED: &[Bug] = &[
     ),
     test(
         ("silence-confirms-part", "Silent replicas confirm a part that a scan omitted."),
-        ("catalog", "eventual_uploads::stale_replica_does_not_complete_an_upload_whose_part_is_deleted"),
+        (
+            "catalog",
+            "eventual_uploads::stale_replica_does_not_complete_an_upload_whose_part_is_deleted",
+        ),
         "I4: a deleted part was completed",
     ),
     test(
         ("minority-confirms-old-part", "An isolated replica completes a part of any age."),
-        ("catalog", "eventual_uploads::stale_replica_does_not_complete_an_upload_whose_part_is_deleted"),
+        (
+            "catalog",
+            "eventual_uploads::stale_replica_does_not_complete_an_upload_whose_part_is_deleted",
+        ),
         "I4: a deleted part was completed",
     ),
     test(

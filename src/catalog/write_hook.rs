@@ -134,7 +134,8 @@ impl WriteHook for CatalogWriteHook {
 
     fn is_indexed(&self, table: TableId, record: &[u8]) -> bool {
         // A corrupt record must not pass for a closed upload.
-        table != TableId::Uploads || decode_format::<UploadRow>(record).ok().is_none_or(|it| it.is_open())
+        table != TableId::Uploads
+            || decode_format::<UploadRow>(record).ok().is_none_or(|it| it.is_open())
     }
 
     fn index_prefix(&self, table: TableId) -> Option<&'static [u8]> {

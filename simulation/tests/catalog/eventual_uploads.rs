@@ -134,13 +134,16 @@ impl OpenUpload {
         let (uploads, mut body) = (node.catalog.uploads(), ReadyBody::new(vec![7; PART_BYTES]));
         let key = Key::new(number.to_string()).unwrap();
         let id = uploads.create(bucket, key.clone(), <_>::default()).await.unwrap().0;
-        let etag = Box::pin(uploads.put_part(bucket, &key, id, 1, &mut body)).await.unwrap().head.etag;
+        let etag =
+            Box::pin(uploads.put_part(bucket, &key, id, 1, &mut body)).await.unwrap().head.etag;
         Self { key, id, part: CompletedPart { number: 1, etag, checksums: Vec::new() } }
     }
 
     async fn complete(&self, node: &Node, bucket: &BucketRecord) -> Result<(), CatalogError> {
         let request = vec![self.part.clone()].into();
-        Box::pin(node.catalog.uploads().complete(bucket, &self.key, self.id, request)).await.map(drop)
+        Box::pin(node.catalog.uploads().complete(bucket, &self.key, self.id, request))
+            .await
+            .map(drop)
     }
 }
 
@@ -149,7 +152,8 @@ impl OpenUpload {
 async fn assert_none_completes(harness: &TestCluster, bucket: &BucketRecord, all: &[OpenUpload]) {
     let (stale, latency) = (harness.node(3), Duration::from_millis(10));
     let quality = LinkQuality { latency_min: latency, latency_max: latency, ..<_>::default() };
-    harness.links(&[3], &[1, 2], |from, to| harness.world().network().set_quality(from, to, quality));
+    harness
+        .links(&[3], &[1, 2], |from, to| harness.world().network().set_quality(from, to, quality));
     for (step, upload) in (0_u32..).zip(all) {
         harness.heal(&[3], &[1, 2]);
         harness.sleep(10).await;

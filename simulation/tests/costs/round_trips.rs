@@ -99,7 +99,8 @@ fn round_trips_stay_within_the_baseline() {
         for line in baseline.lines().filter(|it| !it.is_empty() && !it.starts_with('#')) {
             let fields: Vec<&str> = line.splitn(3, " | ").map(str::trim).collect();
             let (limit, name) = (fields[0].parse::<u128>().unwrap(), fields[1]);
-            let text = values.iter().fold(fields[2].to_owned(), |text, it| text.replace(*it.0, it.1));
+            let text =
+                values.iter().fold(fields[2].to_owned(), |text, it| text.replace(*it.0, it.1));
             let (bucket, request) = parse_request(&text);
 
             let (trips, response) = count(deployment, Box::pin(client.s3(bucket, request))).await;

@@ -29,7 +29,8 @@ async fn complete(harness: &TestCluster, bucket: &BucketRecord, numbers: Range<u
         let (id, key) = (create(harness, bucket, number).await, key(number));
         let mut body = ReadyBody::new(Vec::<u8>::new());
         let part = Box::pin(catalog.uploads().put_part(bucket, &key, id, 1, &mut body)).await;
-        let part = CompletedPart { number: 1, etag: part.unwrap().head.etag, checksums: Vec::new() };
+        let part =
+            CompletedPart { number: 1, etag: part.unwrap().head.etag, checksums: Vec::new() };
         Box::pin(catalog.uploads().complete(bucket, &key, id, vec![part].into())).await.unwrap();
     };
     stream::iter(numbers).for_each_concurrent(32, upload).await;
@@ -43,7 +44,8 @@ async fn list(harness: &TestCluster, bucket: &BucketRecord, via: usize) -> Vec<U
 
 #[test]
 fn listing_open_uploads_does_not_depend_on_completed_uploads() {
-    let options = ClusterOptions { repair: <_>::default(), collection: <_>::default(), ..options() };
+    let options =
+        ClusterOptions { repair: <_>::default(), collection: <_>::default(), ..options() };
     run(options, async |harness| {
         let (bucket, mut open) = (harness.bucket("uploads", Level::Strong).await, Vec::new());
         for number in 0..10 {

@@ -134,7 +134,11 @@ fn completion_learns_of_an_abort_from_the_write_of_its_intent() {
             harness.cluster.world().time().sleep(Duration::from_millis(10)).await;
             harness.cluster.world().network().set_deaf(id(via), 0);
 
-            let completed = node.catalog.uploads().complete_prepared(bucket, prepared.unwrap(), parts.into()).await;
+            let completed = node
+                .catalog
+                .uploads()
+                .complete_prepared(bucket, prepared.unwrap(), parts.into())
+                .await;
 
             assert!(completed.is_err(), "an aborted upload was completed");
             assert_eq!(harness.text(via, "k").await, None);
@@ -151,7 +155,8 @@ fn abort_succeeds_only_if_it_precedes_the_intent_on_a_majority() {
         let sleep = async |millis: u64| world.time().sleep(Duration::from_millis(millis)).await;
         let delay = |from: u8, to: u8, millis: u64| {
             let latency = Duration::from_millis(millis);
-            let quality = LinkQuality { latency_min: latency, latency_max: latency, ..<_>::default() };
+            let quality =
+                LinkQuality { latency_min: latency, latency_max: latency, ..<_>::default() };
             world.network().set_quality(id(from), id(to), quality);
         };
         for (from, to) in [(1, 2), (2, 1), (1, 3), (3, 1), (2, 3), (3, 2)] {

@@ -214,7 +214,9 @@ impl Indexer {
                 state.pass_started = now;
                 Some(Position::Entries(RowCursor::default()))
             }
-            Some(Position::Stale { from }) => Some(self.remove_stale(&from, CHECKED_EXTENTS, pace).await?),
+            Some(Position::Stale { from }) => {
+                Some(self.remove_stale(&from, CHECKED_EXTENTS, pace).await?)
+            }
             Some(Position::Entries(cursor)) => Some(self.index_page(&TABLES, &cursor, pace).await?),
             Some(_) if self.catalog.registry.unready().is_some() => return Ok(IDLE_PAUSE),
             Some(Position::Totals { after }) => self.count_buckets(&layout, after, pace).await?,
@@ -228,8 +230,12 @@ impl Indexer {
     /// Advances the pass over the uploads by one page.
     async fn index_uploads(&self, position: Position) -> Result<Option<Position>, CatalogError> {
         Ok(match position {
-            Position::Stale { from } => Some(self.remove_stale(&from, OPEN_UPLOADS, Pace::HALF).await?),
-            Position::Entries(cursor) => Some(self.index_page(&[TableId::Uploads], &cursor, Pace::HALF).await?),
+            Position::Stale { from } => {
+                Some(self.remove_stale(&from, OPEN_UPLOADS, Pace::HALF).await?)
+            }
+            Position::Entries(cursor) => {
+                Some(self.index_page(&[TableId::Uploads], &cursor, Pace::HALF).await?)
+            }
             Position::Totals { .. } => None,
         })
     }
@@ -262,7 +268,12 @@ impl Indexer {
         Ok(())
     }
 
-    async fn remove_stale(&self, from: &[u8], last_prefix: &[u8], pace: Pace) -> Result<Position, CatalogError> {
+    async fn remove_stale(
+        &self,
+        from: &[u8],
+        last_prefix: &[u8],
+        pace: Pace,
+    ) -> Result<Position, CatalogError> {
         let (catalog, started) = (&self.catalog, self.catalog.monotonic());
         let range = KeyRange { start: from.to_vec(), ..KeyRange::prefix(last_prefix) };
         let page = catalog.index_entries(range, CONCURRENT_ROWS).await?;
@@ -287,7 +298,12 @@ impl Indexer {
         Some(extent.begun <= *self.orphans_seen.get(&partition.as_u32())?)
     }
 
-    async fn index_page(&self, tables: &[TableId], cursor: &RowCursor, pace: Pace) -> Result<Position, CatalogError> {
+    async fn index_page(
+        &self,
+        tables: &[TableId],
+        cursor: &RowCursor,
+        pace: Pace,
+    ) -> Result<Position, CatalogError> {
         let started = self.catalog.monotonic();
         let (rows, next) = self.catalog.local_rows_at(tables, &[], cursor).await?;
         for rows in rows.chunks(CONCURRENT_ROWS) {

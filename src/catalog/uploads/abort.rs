@@ -73,13 +73,16 @@ impl Uploads<'_> {
         loop {
             let found = self.observe_upload(bucket, key, upload).await?;
             // A read that finds a difference starts read repair, so a later read settles the race.
-            let is_first = self.excludes_intent(bucket, written) || self.excludes_intent(bucket, &found);
+            let is_first =
+                self.excludes_intent(bucket, written) || self.excludes_intent(bucket, &found);
             // If the quorums do not overlap, the read can miss this request's own write.
             let row = written.row.clone().merge(found.row);
             if !matches!(row.kind, UploadKind::Upload { state: UploadState::Aborted, .. }) {
                 return Ok(false);
             }
-            if is_first && row.conditional.values().all(|progress| *progress == AttemptProgress::Failed) {
+            if is_first
+                && row.conditional.values().all(|progress| *progress == AttemptProgress::Failed)
+            {
                 return Ok(true);
             }
             // A gateway marks the upload as completed only after it creates the object, and it may

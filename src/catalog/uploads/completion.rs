@@ -119,13 +119,19 @@ impl Uploads<'_> {
 
     /// Works like [`Uploads::complete`] after [`Uploads::prepare_completion`].
     #[doc(hidden)]
-    pub async fn complete_prepared(self, bucket: &BucketRecord, mut prepared: PreparedCompletion, request: CompletionRequest) -> Result<PutReceipt, CatalogError> {
+    pub async fn complete_prepared(
+        self,
+        bucket: &BucketRecord,
+        mut prepared: PreparedCompletion,
+        request: CompletionRequest,
+    ) -> Result<PutReceipt, CatalogError> {
         let (key, upload) = (&prepared.summary.key.clone(), prepared.summary.upload);
         if prepared.state != UploadState::Open {
             // The pending read of the object record may hold the row's lock.
             drop(prepared.inputs);
             let (state, served) = (prepared.state, prepared.served);
-            return Box::pin(self.repeat_completion(bucket, key, upload, state, served, request)).await;
+            return Box::pin(self.repeat_completion(bucket, key, upload, state, served, request))
+                .await;
         }
         if prepared.summary.object.late_generation().is_some() {
             // The parts must be read again after they have been replaced.
@@ -142,9 +148,17 @@ impl Uploads<'_> {
     }
 
     /// Responds to a request for an upload whose completion has already started.
-    async fn repeat_completion(&self, bucket: &BucketRecord, key: &Key, upload: UploadId, state: UploadState, served: ServiceLevel, request: CompletionRequest) -> Result<PutReceipt, CatalogError> {
+    async fn repeat_completion(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        upload: UploadId,
+        state: UploadState,
+        served: ServiceLevel,
+        request: CompletionRequest,
+    ) -> Result<PutReceipt, CatalogError> {
         match state {
-            UploadState::Open |            UploadState::Aborted => Err(CatalogError::NoSuchUpload),
+            UploadState::Open | UploadState::Aborted => Err(CatalogError::NoSuchUpload),
             UploadState::Completed { outcome_unknown: true, .. } => {
                 Err(unknown_outcome_error(upload))
             }

@@ -74,8 +74,8 @@ impl Uploads<'_> {
     ) -> Result<PutReceipt, CatalogError> {
         let PreparedCompletion { summary, declared_size, attempt_count, inputs, .. } = prepared;
         let (key, upload) = (&summary.key, summary.upload);
-        // The pending read of the object record may hold the row's lock, so it must end first.
-        let parts = inputs.await?.parts;
+        // The parts are read after the first check, which can take long during an import.
+        drop(inputs);
         if attempt_count >= ATTEMPTS_MAX {
             let reason = format!(
                 "too many conditional completions of upload {upload} have failed; start a new \
@@ -95,6 +95,7 @@ impl Uploads<'_> {
                 checked => checked.map(|()| None)?,
             };
         let started_at = self.catalog.coordinator.context().now();
+        let parts = self.scan_all_parts(bucket, key, upload).await?;
         let (object, extents) =
             self.assemble(bucket, &summary, parts, &request, declared_size).await?;
         if let Some(rejection) = rejection

@@ -25,8 +25,8 @@ use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::{Key, UploadId};
 use quorate_cluster::tables::{
-    HeldBy, Level, Outcome, ReadDetail, Record, ReplicaPlan, RowKey, ScanEntry, ScanPage, ScanQuery,
-    ScanVisibility, ServiceLevel, TableId, VersionOrder,
+    HeldBy, Level, Outcome, ReadDetail, Record, ReplicaPlan, RowKey, ScanEntry, ScanPage,
+    ScanQuery, ScanVisibility, ServiceLevel, TableId, VersionOrder,
 };
 use quorate_registry::{BucketRecord, routing_of};
 
@@ -68,7 +68,12 @@ impl Uploads<'_> {
         self.observe_upload(bucket, key, upload).await.map(|it| (it.row, it.served))
     }
 
-    pub(super) async fn observe_upload(&self, bucket: &BucketRecord, key: &Key, upload: UploadId) -> Result<ObservedUpload, CatalogError> {
+    pub(super) async fn observe_upload(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        upload: UploadId,
+    ) -> Result<ObservedUpload, CatalogError> {
         let row = upload_row(bucket, key, upload);
         let mut read =
             self.catalog.read(&row, ReplicationParams::of(bucket), ReadDetail::Record).await?;
@@ -172,7 +177,8 @@ impl Uploads<'_> {
         doubt: Doubt,
     ) -> Result<bool, CatalogError> {
         let is_later = |record: &Bytes| {
-            decode_format::<UploadRow>(record).is_ok_and(|it| it.is_tombstone() || it.version.order() > order)
+            decode_format::<UploadRow>(record)
+                .is_ok_and(|it| it.is_tombstone() || it.version.order() > order)
         };
         let coordinator = &self.catalog.coordinator;
         if doubt == Doubt::Omitted {
@@ -190,7 +196,12 @@ impl Uploads<'_> {
     }
 
     /// Scans all parts of an upload.
-    pub(super) async fn scan_all_parts(&self, bucket: &BucketRecord, key: &Key, upload: UploadId) -> Result<ScannedParts, CatalogError> {
+    pub(super) async fn scan_all_parts(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        upload: UploadId,
+    ) -> Result<ScannedParts, CatalogError> {
         Box::pin(self.scan_part_range(bucket, key, upload, 0, usize::from(u16::MAX))).await
     }
 
@@ -206,7 +217,14 @@ impl Uploads<'_> {
         Ok(self.scan_part_range(bucket, key, upload, after, max).await?.parts)
     }
 
-    async fn scan_part_range(&self, bucket: &BucketRecord, key: &Key, upload: UploadId, after: u16, max: usize) -> Result<ScannedParts, CatalogError> {
+    async fn scan_part_range(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        upload: UploadId,
+        after: u16,
+        max: usize,
+    ) -> Result<ScannedParts, CatalogError> {
         let (mut parts, mut may_be_stale) = (Vec::new(), false);
         let mut from = after_part(key, upload, after);
         let mut wider = self.wider_levels(bucket, &upload_row(bucket, key, upload))?;
@@ -224,7 +242,8 @@ impl Uploads<'_> {
             };
             let page = self.scan_widely(&query, &mut wider).await?;
             let ServiceLevel { level, degraded } = page.served;
-            may_be_stale |= level.is_sloppy() && (degraded || level.reads(query.n) < majority(query.n));
+            may_be_stale |=
+                level.is_sloppy() && (degraded || level.reads(query.n) < majority(query.n));
             for entry in page.entries {
                 if let ScanEntry::Row { sort, record } = &entry
                     && let Some(number) = part_number(sort)

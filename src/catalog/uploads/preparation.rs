@@ -29,7 +29,7 @@ const ASSEMBLY_ATTEMPTS_MAX: usize = 3;
 
 /// The stored state from which an intent is built.
 pub(super) struct IntentInputs {
-    pub(super) parts: ScannedParts,
+    parts: ScannedParts,
     base: Option<VersionOrder>,
     read_at: Monotonic,
     /// The start time, taken before a manifest is stored.
@@ -58,7 +58,12 @@ impl Uploads<'_> {
     /// # Errors
     /// Returns [`CatalogError::NoSuchUpload`] if the upload does not exist or was aborted.
     #[doc(hidden)]
-    pub async fn prepare_completion(self, bucket: &BucketRecord, key: &Key, upload: UploadId) -> Result<PreparedCompletion, CatalogError> {
+    pub async fn prepare_completion(
+        self,
+        bucket: &BucketRecord,
+        key: &Key,
+        upload: UploadId,
+    ) -> Result<PreparedCompletion, CatalogError> {
         let read = Box::pin(self.read_upload(bucket, key, upload));
         let (read, inputs) = match select(read, self.read_inputs(bucket, key, upload)).await {
             Either::Left(both) => both,
@@ -81,7 +86,12 @@ impl Uploads<'_> {
     }
 
     /// Returns a future that reads the parts and the base once it is polled.
-    pub(super) fn read_inputs(&self, bucket: &BucketRecord, key: &Key, upload: UploadId) -> PendingInputs {
+    pub(super) fn read_inputs(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        upload: UploadId,
+    ) -> PendingInputs {
         let (catalog, bucket, key) = (self.catalog.clone(), bucket.clone(), key.clone());
         Box::pin(async move {
             let (uploads, context) = (catalog.uploads(), catalog.coordinator.context());
@@ -94,7 +104,12 @@ impl Uploads<'_> {
     }
 
     /// Records the intended object in the upload's row.
-    pub(super) async fn record_intent(&self, bucket: &BucketRecord, prepared: PreparedCompletion, request: &CompletionRequest) -> Result<ObservedUpload, CatalogError> {
+    pub(super) async fn record_intent(
+        &self,
+        bucket: &BucketRecord,
+        prepared: PreparedCompletion,
+        request: &CompletionRequest,
+    ) -> Result<ObservedUpload, CatalogError> {
         let PreparedCompletion { summary, declared_size, mut inputs, .. } = prepared;
         let (key, upload) = (&summary.key, summary.upload);
         // The minimum read grace period is several times this timeout, so the parts' extents still
@@ -102,7 +117,8 @@ impl Uploads<'_> {
         let timeout = self.catalog.coordinator.patience().answer;
         for _ in 0..ASSEMBLY_ATTEMPTS_MAX {
             let IntentInputs { parts, base, read_at, started_at } = inputs.await?;
-            let (object, extents) = self.assemble(bucket, &summary, parts, request, declared_size).await?;
+            let (object, extents) =
+                self.assemble(bucket, &summary, parts, request, declared_size).await?;
             let params = extent_write_params(bucket, key, started_at);
             let body = self.catalog.body_location(params, extents).await?;
             if self.catalog.coordinator.context().clock.monotonic().since(read_at) > timeout {

@@ -48,7 +48,8 @@ impl Uploads<'_> {
             }
             // Nothing was written, and the ordinary write follows the change of the bucket.
             Err(ReplicationError::StaleBucket) => {
-                let (row, served) = Box::pin(self.write_upload(bucket, row, kind, started_at)).await?;
+                let (row, served) =
+                    Box::pin(self.write_upload(bucket, row, kind, started_at)).await?;
                 Ok(ObservedUpload { row, served, held_by: HeldBy::Minority })
             }
             Err(error) => Err(error.into()),

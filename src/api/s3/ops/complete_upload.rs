@@ -11,8 +11,8 @@ use crate::s3::request::conditions;
 use crate::s3::xml::{self, Element, Schema, Xml};
 use quorate_base::types::{Key, UploadId};
 use quorate_catalog::{
-    Checksum, ChecksumAlgorithm, ChecksumKind, CompletedPart, CompletionRequest,
-    ExpectedChecksum, PreparedCompletion, WriteCondition,
+    Checksum, ChecksumAlgorithm, ChecksumKind, CompletedPart, CompletionRequest, ExpectedChecksum,
+    PreparedCompletion, WriteCondition,
 };
 
 use super::bucket_lifecycle::{EXPIRATION_HEADER, expiration};
@@ -76,7 +76,8 @@ impl CompleteMultipartUpload {
         call.access.check_condition(call.catalog(), &self.key, &self.condition, None).await?;
         let document = read_document(&mut body.open(), DOCUMENT_BYTES_MAX).await?;
         let parts = parse(&document)?;
-        let (uploads, bucket) = (call.catalog().uploads(), call.access.target()?.bucket_for_lookup());
+        let (uploads, bucket) =
+            (call.catalog().uploads(), call.access.target()?.bucket_for_lookup());
         let mut prepared = uploads.prepare_completion(bucket, &self.key, self.upload).await?;
         prepared.declared_size = self.size;
         let call = call.authorize_for(&prepared.summary)?;

@@ -115,7 +115,11 @@ impl CopyObject {
     }
 
     /// Replaces the object's metadata in place. Returns `None` if the data must be copied after all.
-    async fn replace_metadata(&self, call: &Call, object: &NewObject) -> Result<Option<PutReceipt>, S3Error> {
+    async fn replace_metadata(
+        &self,
+        call: &Call,
+        object: &NewObject,
+    ) -> Result<Option<PutReceipt>, S3Error> {
         let (tags, copier, now) = (self.tags, call.clone(), call.shared.clock.wall());
         // The object or its tags may have changed since the source was opened.
         let change = move |current: &ObjectRecord| {
@@ -125,7 +129,10 @@ impl CopyObject {
             tags.settings(&copier, &current.settings)
         };
         let (headers, condition) = (object.headers.clone(), self.condition.clone());
-        call.access.source()?.replace_headers(call.catalog(), &self.key, headers, condition, change).await
+        call.access
+            .source()?
+            .replace_headers(call.catalog(), &self.key, headers, condition, change)
+            .await
     }
 
     pub(crate) async fn run(self, call: Call, _body: UnreadBody) -> Result<Reply, S3Error> {

@@ -17,12 +17,12 @@ use crate::s3::percent;
 use crate::s3::request::conditions::{self, ConditionResult};
 use crate::s3::request::{Request, to_key};
 use quorate_access::rate_limit::Pacer;
-use quorate_base::env::{UnixMillis, is_bulk};
 use quorate_base::env::log::Instrument as _;
+use quorate_base::env::{UnixMillis, is_bulk};
 use quorate_base::types::Key;
 use quorate_catalog::{
-    BodyError, BodySource, ByteStream, CatalogError, ChecksumAlgorithm, ObjectReader, ObjectRecord, VerifiedBody,
-    VersionId,
+    BodyError, BodySource, ByteStream, CatalogError, ChecksumAlgorithm, ObjectReader, ObjectRecord,
+    VerifiedBody, VersionId,
 };
 use quorate_cluster::tables::Outcome;
 
@@ -101,10 +101,16 @@ impl CopySource {
 }
 
 /// Checks the `x-amz-copy-source-if-*` conditions against `source`.
-pub(super) fn check_conditions(call: &Call, source: &ObjectRecord, now: UnixMillis) -> Result<(), S3Error> {
+pub(super) fn check_conditions(
+    call: &Call,
+    source: &ObjectRecord,
+    now: UnixMillis,
+) -> Result<(), S3Error> {
     match conditions::evaluate_copy_source(&call.request.headers, source, now) {
         ConditionResult::Satisfied => Ok(()),
-        ConditionResult::Failed | ConditionResult::NotModified => Err(Code::PreconditionFailed.into()),
+        ConditionResult::Failed | ConditionResult::NotModified => {
+            Err(Code::PreconditionFailed.into())
+        }
     }
 }
 

@@ -81,7 +81,11 @@ impl Coordinator {
     /// Works like [`Coordinator::write`] for a row of the uploads table. [`HeldBy::Quorum`] means that
     /// a majority of the replicas had nothing to add when they merged the record.
     #[doc(hidden)]
-    pub async fn write_and_compare(&self, row: &RowKey, write: NewWrite) -> Result<(WriteReceipt, HeldBy), ReplicationError> {
+    pub async fn write_and_compare(
+        &self,
+        row: &RowKey,
+        write: NewWrite,
+    ) -> Result<(WriteReceipt, HeldBy), ReplicationError> {
         self.quorum.write(row, write).await
     }
 

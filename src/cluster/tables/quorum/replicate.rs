@@ -155,7 +155,9 @@ fn classify_reply(reply: ReplicaReply) -> (WriteAnswer, Option<Remark>) {
         ReplicaReply::Written { quorum_status: QuorumStatus::Rebuilding, .. } => {
             return (WriteAnswer::Uncertain, Some(rebuilding_remark()));
         }
-        ReplicaReply::Written { exact: true, .. } => return (WriteAnswer::Durable, Some(Remark::Exact)),
+        ReplicaReply::Written { exact: true, .. } => {
+            return (WriteAnswer::Durable, Some(Remark::Exact));
+        }
         ReplicaReply::Written { newer, .. } => {
             return (WriteAnswer::Durable, newer.map(Remark::Newer));
         }

@@ -165,7 +165,9 @@ impl QuorumCoordinator {
         }
         write_reply(written.map(|result| ReplicaReply::Written {
             // The coordinator relies on this field as it would on a read.
-            exact: table == TableId::Uploads && !result.knew_more && self.replica.electorates().is_trusted(),
+            exact: table == TableId::Uploads
+                && !result.knew_more
+                && self.replica.electorates().is_trusted(),
             newer: result.newer.map(Box::new),
             quorum_status: self.quorum_status(partition),
         }))
@@ -434,7 +436,9 @@ fn write_reply(
 
 fn coordinate_reply(written: Result<(WriteReceipt, HeldBy), ReplicationError>) -> CoordinateReply {
     match written {
-        Ok((WriteReceipt { record, served }, held_by)) => CoordinateReply::Written { record, served, exact: held_by == HeldBy::Quorum },
+        Ok((WriteReceipt { record, served }, held_by)) => {
+            CoordinateReply::Written { record, served, exact: held_by == HeldBy::Quorum }
+        }
         Err(ReplicationError::Unavailable { answered, needed, outcome, reason }) => {
             CoordinateReply::Unavailable { answered, needed, outcome, reason }
         }

@@ -16,8 +16,8 @@ use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
 use crate::tables::replica::version::Version;
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::consensus::majority;
+use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::{deadline_in, metrics, probe, timeout_at};
 use quorate_base::ring::Epoch;
 use quorate_base::types::{FailureCause, NodeId, ReplicaFailures};
@@ -243,7 +243,13 @@ impl QuorumCoordinator {
     }
 
     /// Returns whether a majority has stored exactly `record`, given that `others` of the peers have.
-    async fn held_by(&self, plan: &ReplicaPlan, row: &RowKey, record: &Bytes, others: usize) -> HeldBy {
+    async fn held_by(
+        &self,
+        plan: &ReplicaPlan,
+        row: &RowKey,
+        record: &Bytes,
+        others: usize,
+    ) -> HeldBy {
         let is_majority = match majority(plan.owners.len()).saturating_sub(others) {
             0 => true,
             1 => {

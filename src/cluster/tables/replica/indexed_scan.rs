@@ -28,7 +28,8 @@ pub(super) fn scan_indexed(
     location: &SliceLocation,
 ) -> Result<SliceRows, StoreError> {
     let is_selected = |value: &[u8]| {
-        RowFlags::of(value).presence == Presence::Live && hook.is_indexed(scan.table, record_in(value))
+        RowFlags::of(value).presence == Presence::Live
+            && hook.is_indexed(scan.table, record_in(value))
     };
     let index = hook.index_prefix(scan.table);
     let (family, base) = match index {
