@@ -280,6 +280,7 @@ impl Replica {
         if info.lineage.is_some() && uses_paxos {
             return self.replay(write, info.ballot).await;
         }
+        let started = self.context.clock.monotonic();
         check_inline(info.inline, write.inline)?;
         self.check_admission(write.purpose)?;
         let key = write.row.stored(write.partition);
@@ -318,6 +319,10 @@ impl Replica {
             .await?
             .inspect_err(|error| self.report_if_corrupt(write.row, write.partition, error))?;
         probe::crash_point("row durable");
+        // A write that changes nothing waits for no sync, and would lower the usual latency.
+        if changed.is_some() && write.purpose.begun().is_some() {
+            self.pacer.observe_write(started);
+        }
         // Only an exchange can still store rows of a deleted bucket.
         if matches!(write.purpose, WritePurpose::Exchange { .. })
             && self.is_bucket_deleted(write.row.table, &write.row.routing)
@@ -341,6 +346,7 @@ impl Replica {
         above: Option<&Version>,
         on_versioned: impl FnOnce(Bytes) -> CallerWaiting + Send,
     ) -> Result<(), ReplicationError> {
+        let started = self.context.clock.monotonic();
         let schema = Arc::clone(self.schema(write.row.table)?);
         let info = schema.record_info(write.record)?;
         check_inline(info.inline, write.inline)?;
@@ -384,6 +390,7 @@ impl Replica {
         }
         let changed = updated?
             .inspect_err(|error| self.report_if_corrupt(write.row, write.partition, error))?;
+        self.pacer.observe_write(started);
         if let Some(witness) = self.electorates().witness() {
             witness.note_own_vote();
         }

@@ -161,6 +161,7 @@ impl Replica {
             voter_state.trusted(&*self.context.clock).await?;
             voter_state.follow(requested).await?;
         }
+        let started = self.context.clock.monotonic();
         let key = vote_request.row.stored(vote_request.partition);
         let votes = votes_key(vote_request.row.table, &key);
         // Prefetch, so that the code under the row lock reads only from memory.
@@ -197,6 +198,9 @@ impl Replica {
             }
             (cast, _) => {
                 let vote = cast??;
+                if vote.stored_record.is_some() && vote_request.purpose.begun().is_some() {
+                    self.pacer().observe_write(started);
+                }
                 if let Some(ballot) = vote.replaced {
                     self.observers.record_replacement(vote_request.row, ballot);
                 }
