@@ -1,18 +1,88 @@
 //! Removal of rows from the local replica, together with their inline bytes, acceptor state and
 //! Merkle tree entries.
 
-use quorate_base::env::mutation::{Mutation, is_planted};
+use bytes::Bytes;
+
+use quorate_base::causality::HybridTime;
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
 use quorate_base::ring::Partition;
 use quorate_store::{Batch, Family, RowUpdate, Rows};
 
 use super::digest::{Digest, digest_of};
 use super::error::ReplicationError;
 use super::local::{Replica, row_hash};
-use super::row_format::record_in;
+use super::row_format::{RowFlags, record_in};
 use super::row_key::RowKey;
-use super::table::TableId;
+use super::table::{Presence, TableId};
+use super::votes::acceptor::votes_key;
+
+/// The stored value and the acceptor state of a locked row.
+pub(super) struct StoredRow<'a> {
+    value: Option<&'a [u8]>,
+    pub(super) votes: Option<Bytes>,
+}
+
+impl<'a> StoredRow<'a> {
+    pub(super) fn record(&self) -> Option<&'a [u8]> {
+        self.value.map(record_in)
+    }
+
+    pub(super) fn digest(&self) -> Digest {
+        self.record().map(digest_of)
+    }
+
+    fn is_tombstone(&self) -> bool {
+        self.value.is_some_and(|value| RowFlags::of(value).presence == Presence::Deleted)
+    }
+}
 
 impl Replica {
+    /// Runs an update that may call [`Replica::remove`]. If the acceptor state is not cached, it is
+    /// loaded without the row lock.
+    pub(super) async fn update_for_removal(
+        &self,
+        row: &RowKey,
+        partition: Partition,
+        decide: impl FnOnce(StoredRow<'_>) -> Result<RowUpdate<bool>, ReplicationError> + Send,
+    ) -> Result<bool, ReplicationError> {
+        let key = row.stored(partition);
+        let votes = row.table.has_rounds().then(|| votes_key(row.table, &key));
+        let second = votes.as_ref().map(|votes| (Family::Votes, votes));
+        let updated = self.rows.update_pair((row.table.family(), key), second, |value, votes| {
+            decide(StoredRow { value, votes })
+        });
+        updated.await?
+    }
+
+    fn is_split_off(&self, row: &RowKey, partition: Partition) -> bool {
+        self.standings().partition_now(row, partition) != partition
+            && !is_planted(Mutation::EraseSplitOffRow)
+    }
+
+    /// Erases a row if it is at or below the purge watermark of `partition`, and the row or its
+    /// bucket is deleted.
+    pub(in crate::tables) async fn erase_if_due(
+        &self,
+        row: &RowKey,
+        partition: Partition,
+        watermark: HybridTime,
+    ) -> Result<bool, ReplicationError> {
+        let erased = self.update_for_removal(row, partition, |stored| {
+            let mut batch = Batch::new();
+            let is_deleted = stored.is_tombstone()
+                || self.is_bucket_deleted(row.table, &row.routing)
+                || has_bug("tombstone-index-trusted");
+            if let Some(record) = stored.record().filter(|_| is_deleted)
+                && self.stamp_of(row.table, record)?.time <= watermark
+                && !self.is_split_off(row, partition)
+            {
+                self.remove(row, partition, stored, &mut batch)?;
+            }
+            Ok(RowUpdate { outcome: !batch.is_empty(), batch })
+        });
+        erased.await
+    }
+
     /// Removes a row and its associated state if the row still holds the record with this digest
     /// and still belongs to `partition`. A purge watermark does not cover a row that was split off.
     ///
@@ -36,20 +106,15 @@ impl Replica {
         digest: Digest,
         extra_writes: impl FnOnce(&Rows) -> Result<Batch, ReplicationError> + Send,
     ) -> Result<bool, ReplicationError> {
-        let key = row.stored(partition);
-        self.rows
-            .update(row.table.family(), key.clone(), |value| {
-                let local = value.map(|value| digest_of(record_in(value)));
-                let is_split_off = self.standings().partition_now(row, partition) != partition
-                    && !is_planted(Mutation::EraseSplitOffRow);
-                if local != digest || is_split_off {
-                    return Ok(RowUpdate { batch: Batch::new(), outcome: false });
-                }
-                let mut batch = extra_writes(&self.rows)?;
-                self.remove(row, partition, value, &mut batch)?;
-                Ok::<_, ReplicationError>(RowUpdate { batch, outcome: true })
-            })
-            .await?
+        let erased = self.update_for_removal(row, partition, |stored| {
+            if stored.digest() != digest || self.is_split_off(row, partition) {
+                return Ok(RowUpdate { batch: Batch::new(), outcome: false });
+            }
+            let mut batch = extra_writes(&self.rows)?;
+            self.remove(row, partition, stored, &mut batch)?;
+            Ok(RowUpdate { batch, outcome: true })
+        });
+        erased.await
     }
 
     /// Commits the batch that `derive` computes from a row's record, under the row lock. The batch
@@ -78,28 +143,26 @@ impl Replica {
         &self,
         row: &RowKey,
         partition: Partition,
-        value: Option<&[u8]>,
+        stored: StoredRow<'_>,
         batch: &mut Batch,
     ) -> Result<(), ReplicationError> {
-        let Some(value) = value else { return Ok(()) };
+        let Some(value) = stored.value else { return Ok(()) };
         let partition = self.standings().partition_now(row, partition);
         let key = row.stored(partition);
+        // The write of a tombstone has already deleted the inline bytes.
+        if row.table == TableId::Objects && !stored.is_tombstone() {
+            batch.delete(Family::Inline, key.clone());
+        }
         if row.table.has_rounds() {
-            let schema = self.schema(row.table)?;
-            if schema.record_info(record_in(value))?.lineage.is_some() {
-                let purged = self.standings().vote_state(row.table, partition).purged;
-                self.retire_votes(row.table, &key, value, purged, batch)?;
-            }
+            let purged = self.standings().vote_state(row.table, partition).purged;
+            self.retire_votes(row.table, &key, stored, purged, batch)?;
         }
         self.context.retire_row_actor((row.table, row_hash(&key)));
         self.index_change(batch, row, partition, (Some(value), None));
         if let Some(hook) = self.write_hooks.get(&row.table) {
             hook.discard(row, record_in(value), batch);
         }
-        batch.delete(row.table.family(), key.clone());
-        if row.table == TableId::Objects {
-            batch.delete(Family::Inline, key);
-        }
+        batch.delete(row.table.family(), key);
         Ok(())
     }
 }

@@ -80,6 +80,7 @@ pub(in crate::tables) fn merge_copies<R: Record>(
         return Ok(MergeOutcome { merged: MergeEffect::Unchanged, newer });
     }
     let bytes = match merged.inline() {
+        None if current.record.inline().is_none() => InlineSource::Existing,
         None => InlineSource::Deleted,
         Some(_) if !incoming_wins && current.record.inline().is_some() => InlineSource::Existing,
         Some(info) => match incoming_inline {

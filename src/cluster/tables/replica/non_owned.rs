@@ -12,11 +12,9 @@ use quorate_base::ring::{Epoch, Partition};
 use quorate_base::types::NodeId;
 use quorate_store::{Batch, Family, RowUpdate};
 
-use super::digest::digest_of;
 use super::error::ReplicationError;
 use super::hint::HintKey;
 use super::local::Replica;
-use super::row_format::record_in;
 use super::row_key::RowKey;
 
 /// The conditions to check before a non-owned row is removed.
@@ -58,27 +56,24 @@ impl Replica {
         digest: [u8; 16],
         non_owned: Option<NonOwnedRow<'_>>,
     ) -> Result<bool, ReplicationError> {
-        let key = hint_key.row.stored(hint_key.partition);
-        self.rows
-            .update(hint_key.row.table.family(), key, |value| {
-                let mut batch = Batch::new();
-                if value.map(|value| digest_of(record_in(value))) != Some(digest) {
-                    return Ok(RowUpdate { batch, outcome: false });
-                }
-                batch.delete(Family::Hints, hint_key.key());
-                let Some(non_owned) = non_owned else {
-                    return Ok(RowUpdate { batch, outcome: true });
-                };
-                let is_needed =
-                    self.has_other_hint(&hint_key.row, hint_key.partition, non_owned)?;
-                if is_needed && !is_planted(Mutation::GuestForOneOnly) {
-                    probe::sometimes("a hinted row is retained for another replica");
-                } else {
-                    self.remove(&hint_key.row, hint_key.partition, value, &mut batch)?;
-                }
-                Ok::<_, ReplicationError>(RowUpdate { batch, outcome: true })
-            })
-            .await?
+        self.update_for_removal(&hint_key.row, hint_key.partition, |stored| {
+            let mut batch = Batch::new();
+            if stored.digest() != Some(digest) {
+                return Ok(RowUpdate { batch, outcome: false });
+            }
+            batch.delete(Family::Hints, hint_key.key());
+            let Some(non_owned) = non_owned else {
+                return Ok(RowUpdate { batch, outcome: true });
+            };
+            let is_needed = self.has_other_hint(&hint_key.row, hint_key.partition, non_owned)?;
+            if is_needed && !is_planted(Mutation::GuestForOneOnly) {
+                probe::sometimes("a hinted row is retained for another replica");
+            } else {
+                self.remove(&hint_key.row, hint_key.partition, stored, &mut batch)?;
+            }
+            Ok(RowUpdate { batch, outcome: true })
+        })
+        .await
     }
 
     /// Removes a non-owned row if it still holds the record with this digest.
@@ -92,17 +87,15 @@ impl Replica {
         digest: [u8; 16],
         non_owned: NonOwnedRow<'_>,
     ) -> Result<bool, ReplicationError> {
-        let key = row.stored(partition);
-        self.rows
-            .update(row.table.family(), key, |value| {
-                let mut batch = Batch::new();
-                let has_changed = value.map(|value| digest_of(record_in(value))) != Some(digest);
-                let is_needed = has_changed || self.has_other_hint(row, partition, non_owned)?;
-                if !is_needed {
-                    self.remove(row, partition, value, &mut batch)?;
-                }
-                Ok::<_, ReplicationError>(RowUpdate { batch, outcome: !is_needed })
-            })
-            .await?
+        self.update_for_removal(row, partition, |stored| {
+            let mut batch = Batch::new();
+            let has_changed = stored.digest() != Some(digest);
+            let is_needed = has_changed || self.has_other_hint(row, partition, non_owned)?;
+            if !is_needed {
+                self.remove(row, partition, stored, &mut batch)?;
+            }
+            Ok(RowUpdate { batch, outcome: !is_needed })
+        })
+        .await
     }
 }

@@ -395,7 +395,7 @@ pub(crate) enum InlineSource {
     Incoming(InlineInfo),
     /// The merged record has no inline bytes.
     Deleted,
-    /// The bytes that are already stored.
+    /// The bytes that are already stored, if there are any.
     Existing,
 }
 

@@ -6,15 +6,12 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::tables::replica::digest::digest_of;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::purge_index::PurgeIndex;
 use crate::tables::replica::purge_watermarks::PurgeWatermarks;
-use crate::tables::replica::row_format::{RowFlags, record_in};
 use crate::tables::replica::row_key::RowKey;
-use crate::tables::replica::table::{Presence, TableId};
+use crate::tables::replica::table::TableId;
 use quorate_base::causality::HybridTime;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::env::probe;
 use quorate_base::reconfiguration::{PurgeAgreement, ReplicaAssignments, may_purge_tombstones};
 use quorate_base::ring::Partition;
@@ -81,31 +78,11 @@ impl Repair {
         partition: Partition,
         watermark: HybridTime,
     ) -> Result<bool, ReplicationError> {
-        let is_erased = self.erase_if_due(&row, partition, watermark).await?;
+        let is_erased = self.coordinator.replica().erase_if_due(&row, partition, watermark).await?;
         if !is_erased {
             self.reindex(row, partition).await?;
         }
         Ok(is_erased)
-    }
-
-    /// Erases a row if it is at or below `watermark`, and the row or its bucket is deleted.
-    async fn erase_if_due(
-        &self,
-        row: &RowKey,
-        partition: Partition,
-        watermark: HybridTime,
-    ) -> Result<bool, ReplicationError> {
-        let replica = self.coordinator.replica();
-        let value = self.rows().fetch(row.table.family(), &row.stored(partition)).await?;
-        let Some(value) = value else { return Ok(false) };
-        let is_deleted = RowFlags::of(&value).presence == Presence::Deleted
-            || replica.is_bucket_deleted(row.table, &row.routing)
-            || has_bug("tombstone-index-trusted");
-        let record = record_in(&value);
-        if !is_deleted || replica.stamp_of(row.table, record)?.time > watermark {
-            return Ok(false);
-        }
-        replica.erase(row, partition, Some(digest_of(record))).await
     }
 
     /// Erases the rows of deleted buckets, unless the partition is known to store none.
@@ -130,7 +107,7 @@ impl Repair {
             let erase = |row: RowKey| async move {
                 // Sweeps continue until one of them finds no row.
                 activity.request_sweep(partition);
-                self.erase_if_due(&row, partition, watermarks.of(table)).await
+                self.coordinator.replica().erase_if_due(&row, partition, watermarks.of(table)).await
             };
             let swept = self.for_each_row((partition, table), Selection::DeletedBuckets, erase);
             erased += swept.await.inspect_err(|_| activity.request_sweep(partition))?;

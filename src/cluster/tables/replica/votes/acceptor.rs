@@ -105,6 +105,8 @@ struct LockedVote<'a> {
     proposed: Option<&'a RecordInfo>,
     /// The stored value of the row.
     row: Option<&'a [u8]>,
+    /// The properties of the stored record, unless it is absent or corrupt.
+    held_info: Option<RecordInfo>,
 }
 
 impl<'a> LockedVote<'a> {
@@ -182,6 +184,7 @@ impl Replica {
                 votes: &votes,
                 proposed: proposed.as_ref(),
                 row: value,
+                held_info: value.and_then(|value| schema.record_info(record_in(value)).ok()),
             };
             self.cast(&locked, stored, &mut never_accepted)
         });
@@ -319,11 +322,15 @@ impl Replica {
         before: Option<Ballot>,
     ) -> Result<(Batch, Option<Bytes>), ReplicationError> {
         let write = locked.write();
-        let is_readable = |held| locked.schema.record_info(held).is_ok();
-        let merged = if before == Some(info.ballot) && locked.held().is_none_or(is_readable) {
+        let is_readable = locked.row.is_none() || locked.held_info.is_some();
+        let merged = if before == Some(info.ballot) && is_readable {
             locked.schema.merge(locked.held(), write.record)?.merged
         } else {
-            let bytes = info.inline.map_or(InlineSource::Deleted, InlineSource::Incoming);
+            let bytes = match (info.inline, &locked.held_info) {
+                (Some(inline), _) => InlineSource::Incoming(inline),
+                (None, Some(RecordInfo { inline: None, .. })) => InlineSource::Existing,
+                (None, _) => InlineSource::Deleted,
+            };
             MergeEffect::Changed { record: write.record.clone(), bytes, presence: info.presence }
         };
         let prepared = self.prepare_change(&write, locked.key, locked.row, write.record, merged)?;
@@ -387,7 +394,8 @@ impl Replica {
         record: &[u8],
     ) -> Result<Accepted<Value>, ReplicationError> {
         let vote_request = locked.vote_request;
-        let info = match locked.schema.record_info(record) {
+        let decode = || locked.schema.record_info(record);
+        let info = match locked.held_info.clone().map_or_else(decode, Ok) {
             Ok(info) => info,
             Err(error) => return self.recover_corrupt(locked, record, error),
         };

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 
+use crate::tables::replica::erase::StoredRow;
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::hooks::RowWrite;
 use crate::tables::replica::local::Replica;
 use crate::tables::replica::repair_queue::ContestedRow;
-use crate::tables::replica::row_format::record_in;
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
 use quorate_base::causality::HybridTime;
@@ -15,7 +15,7 @@ use quorate_base::consensus::{AcceptHistory, Acceptor, Ballot};
 use quorate_store::{Batch, Family};
 
 use super::acceptor::{AcceptorRow, store_votes, votes_key};
-use super::value::decode_accepted;
+use super::value::accepted_from_info;
 
 impl Replica {
     /// Queues a row whose incoming value was blocked, so that a Paxos round resolves it.
@@ -36,14 +36,17 @@ impl Replica {
         &self,
         table: TableId,
         key: &Bytes,
-        value: &[u8],
+        stored: StoredRow<'_>,
         purged: HybridTime,
         batch: &mut Batch,
     ) -> Result<(), ReplicationError> {
-        let votes = votes_key(table, key);
-        let stored = self.rows.newest(Family::Votes, &votes)?;
-        let record = Bytes::copy_from_slice(record_in(value));
-        let held = decode_accepted(&**self.schema(table)?, record, Bytes::new())?;
+        let Some(record) = stored.record() else { return Ok(()) };
+        let info = self.schema(table)?.record_info(record)?;
+        if info.lineage.is_none() {
+            return Ok(());
+        }
+        let (votes, stored) = (votes_key(table, key), stored.votes);
+        let held = accepted_from_info(info, Bytes::new(), Bytes::new());
         let before =
             stored.as_ref().map(|stored| decode_format::<AcceptorRow>(stored)).transpose()?;
         let (promised, history) = before
