@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use quorate_store::{
-    Batch, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore, Operation,
+    Batch, Durability, Family, FamilyVisitor, KeyRange, MetaStats, MetaStore, Operation, RowExpiry,
     StoreError, Visit, decode_sum, encode_sum,
 };
 use rand::rngs::StdRng;
@@ -212,6 +212,25 @@ impl MetaStore for MemMeta {
         }
         io_counters::count(|counters| counters.syncs += 1);
         state.unsynced.clear();
+        Ok(())
+    }
+
+    /// Drops the rows immediately and counts no cost, as if a compaction happened to run.
+    fn expire_rows(&self, rule: Arc<dyn RowExpiry>) -> Result<(), StoreError> {
+        let mut state = self.state.write();
+        check_alive(&state, &self.power)?;
+        let expired: Vec<(Family, Bytes)> = state
+            .rows
+            .range((Family::Local, Bytes::from_static(rule.prefix()))..)
+            .take_while(|((family, key), _)| {
+                *family == Family::Local && key.starts_with(rule.prefix())
+            })
+            .filter(|((_, key), value)| rule.has_expired(key, value))
+            .map(|(row, _)| row.clone())
+            .collect();
+        for row in &expired {
+            state.rows.remove(row);
+        }
         Ok(())
     }
 

@@ -31,6 +31,7 @@ mod rocks_options;
 mod rocks_stats;
 mod rocks_tuner;
 mod row_changes;
+mod row_expiry;
 mod wal_markers;
 
 mod commit_history;
@@ -55,6 +56,7 @@ pub use meta::{
 pub use os_disk::{OsDisk, OsMounts};
 pub use rocks::RocksMeta;
 pub use rocks_options::{InlineStorage, MetaOptions};
+pub use row_expiry::RowExpiry;
 pub use rows::{FamilyVersion, RowUpdate, Rows};
 pub use scan_cache::{ScanCache, ScanSummary};
 pub use scratch::Scratch;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::corrupt_reads::CorruptRead;
 use super::error::StoreError;
+use super::row_expiry::RowExpiry;
 
 /// The initial capacity of a batch, which suffices for a PUT or a DELETE of a small object.
 const TYPICAL_OPERATIONS: usize = 8;
@@ -408,6 +409,23 @@ pub trait MetaStore: Send + Sync + 'static {
     /// # Errors
     /// Returns [`StoreError::Stopped`] after a failed sync.
     fn sync(&self) -> Result<(), StoreError>;
+
+    /// Allows the store to drop the rows that `rule` selects, until the next call replaces the rule.
+    /// The default implementation deletes them without row locks, so it can lose a concurrent write.
+    ///
+    /// # Errors
+    /// Returns the errors of [`MetaStore::scan`] and [`MetaStore::write`].
+    #[doc(hidden)]
+    fn expire_rows(&self, rule: Arc<dyn RowExpiry>) -> Result<(), StoreError> {
+        let mut batch = Batch::new();
+        self.scan(Family::Local, &KeyRange::prefix(rule.prefix()), &mut |key, value| {
+            if rule.has_expired(key, value) {
+                batch.delete(Family::Local, key.to_vec());
+            }
+            Visit::Next
+        })?;
+        if batch.is_empty() { Ok(()) } else { self.write(&[batch], Durability::Derived) }
+    }
 
     /// Returns the working space of the store: the free disk space, in bytes, below which even a
     /// small write may fail.

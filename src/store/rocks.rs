@@ -15,6 +15,7 @@
 //! - *The disk is full.* RocksDB resumes automatically when space is available.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
@@ -39,6 +40,7 @@ use super::rocks_options::{
 use super::rocks_stats::{BLOB_BYTES, EngineStats, sum_property};
 use super::rocks_tuner::Tuner;
 use super::row_changes::{RowChange, net_changes};
+use super::row_expiry::{ExpiryFilter, RowExpiry};
 use super::wal_markers::WalMarkers;
 use quorate_base::env::{is_async_thread, leave_runtime, log, note_disk_call};
 use quorate_base::types::ByteCount;
@@ -64,6 +66,7 @@ pub struct RocksMeta {
     /// The options of a read that must not access the disk.
     memory_only: ReadOptions,
     inline_reads: InlineReads,
+    expiry: ExpiryFilter,
     /// The highest sequence number known to be on stable storage. It starts at 0, because rows from
     /// earlier runs are already in SST files and do not depend on the WAL.
     synced: AtomicU64,
@@ -106,7 +109,9 @@ impl RocksMeta {
         let tuner = Tuner::new(path, options.write_buffers.0, inline);
         // Recovery may need the space. The file exists only if the buffers of the last run grew.
         drop(tuner.reserve(0));
-        let opener = DatabaseOpener { path, cache: &cache, buffers: &buffers, options, inline };
+        let expiry = &ExpiryFilter::default();
+        let opener =
+            DatabaseOpener { path, cache: &cache, buffers: &buffers, options, inline, expiry };
         let database = retry_while_locked(|| opener.database())?;
         let markers = markers_of(&database).map_err(|error| open_error(path, &error))?;
         let mut memory_only = ReadOptions::default();
@@ -121,6 +126,7 @@ impl RocksMeta {
             markers,
             memory_only,
             inline_reads: InlineReads::default(),
+            expiry: expiry.clone(),
             synced: AtomicU64::new(0),
             stopped: Mutex::new(None),
             corrupt_reads: Mutex::default(),
@@ -387,6 +393,11 @@ impl MetaStore for RocksMeta {
         std::mem::take(&mut *self.corrupt_reads.lock())
     }
 
+    fn expire_rows(&self, rule: Arc<dyn RowExpiry>) -> Result<(), StoreError> {
+        self.expiry.set(rule);
+        Ok(())
+    }
+
     fn working_room(&self) -> u64 {
         self.working_room
     }
@@ -426,6 +437,7 @@ struct DatabaseOpener<'a> {
     buffers: &'a WriteBufferManager,
     options: MetaOptions,
     inline: InlineStorage,
+    expiry: &'a ExpiryFilter,
 }
 
 impl DatabaseOpener<'_> {
@@ -486,6 +498,9 @@ impl DatabaseOpener<'_> {
         let mut options = family_options(family, self.cache, self.options, self.inline);
         if family == Family::Inline {
             options.set_write_buffer_size(recovery_buffer(self.options, log_bytes_in(self.path)));
+        }
+        if family == Family::Local {
+            self.expiry.install(&mut options);
         }
         ColumnFamilyDescriptor::new(family.name(), options)
     }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-use quorate_base::env::UnixMillis;
 use quorate_base::ring::Partition;
 
 /// The state of one partition. The default stands for a partition about which nothing is known.
@@ -13,8 +12,6 @@ use quorate_base::ring::Partition;
 struct PartitionActivity {
     /// The number of changes to the Merkle trees.
     changes: u64,
-    /// A lower bound for the times of the journal entries that can expire, in Unix milliseconds.
-    oldest_entry: u64,
     /// Whether the partition is known to store no rows of deleted buckets.
     is_swept: bool,
 }
@@ -31,11 +28,8 @@ impl Activity {
     }
 
     /// Records a row change that is about to be committed.
-    pub(super) fn record_change(&self, partition: Partition, now: UnixMillis) {
-        self.with(partition, |state| {
-            state.changes += 1;
-            state.oldest_entry = state.oldest_entry.min(now.0);
-        });
+    pub(super) fn record_change(&self, partition: Partition) {
+        self.with(partition, |state| state.changes += 1);
     }
 
     /// Discards what is known about a partition, because its bounds or leaves may have changed.
@@ -47,24 +41,6 @@ impl Activity {
 
     pub(super) fn changes(&self, partition: Partition) -> u64 {
         self.with(partition, |state| state.changes)
-    }
-
-    /// Returns the cutoff if the journal may have older entries. In that case, the caller must
-    /// pass the oldest entry that it leaves behind to [`Activity::end_trim`].
-    pub(in crate::tables) fn begin_trim(
-        &self,
-        partition: Partition,
-        cutoff: impl FnOnce() -> UnixMillis,
-    ) -> Option<UnixMillis> {
-        let oldest = self.with(partition, |state| state.oldest_entry);
-        let cutoff = (oldest != u64::MAX).then(cutoff).filter(|cutoff| oldest < cutoff.0)?;
-        self.with(partition, |state| state.oldest_entry = u64::MAX);
-        Some(cutoff)
-    }
-
-    /// Records the time of the oldest journal entry that a trim has left behind.
-    pub(in crate::tables) fn end_trim(&self, partition: Partition, oldest: UnixMillis) {
-        self.with(partition, |state| state.oldest_entry = state.oldest_entry.min(oldest.0));
     }
 
     /// Returns whether the partition may store rows of deleted buckets. A caller that leaves such

@@ -5,17 +5,20 @@
 //! difference, so a missing or wrong entry costs a scan and nothing else. Entries are stored by
 //! home, like rows, so that they remain valid after a split.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use quorate_base::env::UnixMillis;
 use quorate_base::merkle::{Leaf, LeafSet, RowHash};
-use quorate_base::ring::Partition;
-use quorate_store::{Family, KeyRange, MetaStore, StoreError, Visit, next_prefix};
+use quorate_base::ring::{Layout, Partition};
+use quorate_store::{Family, KeyRange, MetaStore, RowExpiry, StoreError, Visit, next_prefix};
 
 use super::digest::digest_of;
 use super::key_intervals::KeyIntervals;
 use super::row_format::{RowFlags, record_in};
-use super::row_key::RowKey;
+use super::row_key::{RowKey, partition_in};
 use super::table::TableId;
 
 /// The key prefix in [`Family::Local`]. The table, the home and the entry's *position* follow it.
@@ -48,6 +51,11 @@ impl JournalEntry {
         Self { n, missing: false, time, digest: [0; 16] }
     }
 
+    /// Returns whether the entry has expired, given the cutoff of its partition.
+    pub(in crate::tables) fn has_expired(self, cutoff: UnixMillis) -> bool {
+        !self.missing && self.time < cutoff
+    }
+
     pub(super) fn encode(self) -> Vec<u8> {
         [&[self.n, u8::from(self.missing)][..], &self.time.0.to_le_bytes(), &self.digest].concat()
     }
@@ -64,8 +72,39 @@ impl JournalEntry {
     }
 }
 
+/// The times before which entries have expired.
+pub(in crate::tables) struct JournalCutoffs {
+    pub(in crate::tables) layout: Arc<Layout>,
+    /// The cutoff of each partition of which this node is a replica.
+    pub(in crate::tables) owned: BTreeMap<Partition, UnixMillis>,
+    /// The cutoff of all other partitions.
+    pub(in crate::tables) others: UnixMillis,
+}
+
+impl JournalCutoffs {
+    fn partition_of(&self, stored_key: &[u8]) -> Option<Partition> {
+        let (table_and_home, position) =
+            stored_key.strip_prefix(PREFIX)?.split_first_chunk::<5>()?;
+        let (table, (_, key)) =
+            (TableId::from_number(table_and_home[0])?, split_position(position)?);
+        let (routing, sort) = key.split_at_checked(table.routing_length(key.len())?)?;
+        Some(partition_in(&self.layout, table, routing, sort))
+    }
+}
+
+impl RowExpiry for JournalCutoffs {
+    fn prefix(&self) -> &'static [u8] {
+        PREFIX
+    }
+
+    fn has_expired(&self, key: &[u8], value: &[u8]) -> bool {
+        let owned = self.partition_of(key).and_then(|partition| self.owned.get(&partition));
+        JournalEntry::decode(value).has_expired(*owned.unwrap_or(&self.others))
+    }
+}
+
 /// Returns the stored key of the entry at `position`.
-pub(in crate::tables) fn key_at(table: TableId, partition: Partition, position: &[u8]) -> Vec<u8> {
+fn key_at(table: TableId, partition: Partition, position: &[u8]) -> Vec<u8> {
     [PREFIX, &[table.number()], &partition.home().to_be_bytes(), position].concat()
 }
 

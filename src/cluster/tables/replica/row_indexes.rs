@@ -42,7 +42,7 @@ impl Replica {
             return;
         }
         let now = self.context.clock.wall();
-        self.activity.record_change(partition, now);
+        self.activity.record_change(partition);
         let hash = RowHash::of(&row.routing, &row.sort);
         update_merkle_tree(batch, (row, hash), partition, (before, after));
 

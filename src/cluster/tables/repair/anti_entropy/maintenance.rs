@@ -1,5 +1,5 @@
 //! The worker that maintains the state that repair derives from the rows. It builds the Merkle
-//! leaves if necessary, trims the journal, and checks the leaves and indexes against the rows.
+//! leaves if necessary, expires the journal, and checks the leaves and indexes against the rows.
 //!
 //! The check is the only routine scan of anti-entropy. It visits one partition at a time and
 //! stores its position, so a restart neither repeats nor postpones it.
@@ -74,12 +74,12 @@ impl Repair {
         self.build_leaves().await?;
         let pause = self.settings.interval / 4;
         let Ok(layout) = self.coordinator.layout() else { return Ok(pause) };
-        let trimmed = self.trim_journal(&layout).await;
+        let expired = self.expire_journal(&layout).await;
         if self.paused.load(Ordering::Acquire) {
-            return trimmed.map(|()| pause);
+            return expired.map(|()| pause);
         }
         let until_check = self.check_if_due(&layout, cursor).await?;
-        trimmed.map(|()| pause.min(until_check))
+        expired.map(|()| pause.min(until_check))
     }
 
     /// Checks the next partition if its turn has come. Otherwise returns the time until then.

@@ -13,6 +13,7 @@ use crate::tables::replica::row_format::{
     RowFlags, TreeEntry, element_of, leaf_key, parse_sum_key, record_in, sums_prefix,
 };
 use crate::tables::replica::row_key::stored_key;
+use quorate_base::env::UnixMillis;
 use quorate_base::merkle::{LeafSet, LeafSums};
 use quorate_base::ring::Partition;
 use quorate_store::{Family, KeyRange, MetaStore, StoreError, Visit, decode_sum};
@@ -80,9 +81,13 @@ fn read_journal(
     (keys, tree): (&KeyIntervals, TreeId),
     leaves: &LeafSet,
     from: &[u8],
+    cutoff: UnixMillis,
 ) -> Result<RowPage, StoreError> {
     let (mut page, mut bytes, mut last_leaf) = (RowPage::default(), 0, None);
     journal::scan(meta, (keys, tree.table), (leaves, from), &mut |position, entry| {
+        if entry.has_expired(cutoff) {
+            return true;
+        }
         let leaf = journal::split_position(position).map(|(leaf, _)| leaf);
         let key = Bytes::copy_from_slice(position);
         if std::mem::replace(&mut last_leaf, leaf) != leaf && bytes >= PAGE_BYTES {
@@ -132,10 +137,10 @@ impl Repair {
         leaves: LeafSet,
         from: Bytes,
     ) -> Result<RowPage, ReplicationError> {
-        let keys = scope.keys(tree.table);
+        let (keys, cutoff) = (scope.keys(tree.table), self.journal_cutoff(scope.partition));
         Ok(self
             .rows()
-            .scan_with(move |meta| read_journal(meta, (&keys, tree), &leaves, &from))
+            .scan_with(move |meta| read_journal(meta, (&keys, tree), &leaves, &from, cutoff))
             .await?)
     }
 }

@@ -13,6 +13,7 @@ use crate::tables::paxos::Coordinator;
 use crate::tables::repair::hints::Hints;
 use crate::tables::replica::catch_up::METADATA_PARTITION;
 use crate::tables::replica::error::{Outcome as RequestOutcome, ReplicationError};
+use crate::tables::replica::journal::JournalCutoffs;
 use crate::tables::replica::key_intervals::KeyIntervals;
 use crate::tables::replica::message::QuorumStatus;
 use crate::tables::replica::node_context::NodeContext;
@@ -103,6 +104,7 @@ pub struct Repair {
     pub(super) roots: RootCache,
     /// The last summary of each partition, which may be outdated.
     pub(super) summaries: Mutex<BTreeMap<Partition, Arc<TreeSummary>>>,
+    pub(super) journal_cutoffs: Mutex<Option<Arc<JournalCutoffs>>>,
     pub(super) schedule: Mutex<RepairSchedule>,
     pub(super) wake: Arc<Notify>,
     pub(super) scans: Semaphore,
@@ -189,6 +191,7 @@ impl Repair {
             verifications: VerificationStore::open(rows)?,
             roots: RootCache::default(),
             summaries: Mutex::default(),
+            journal_cutoffs: Mutex::default(),
             schedule: Mutex::default(),
             wake: Arc::default(),
             scans: Semaphore::new(SCANS_MAX),
