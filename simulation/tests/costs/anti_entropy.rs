@@ -112,7 +112,7 @@ async fn verify(harness: &TestCluster) {
 /// Writes 90 objects, and leaves each of them on only one replica.
 async fn scatter_objects(harness: &TestCluster) {
     let bucket = harness.bucket("scattered", Level::Strict).await;
-    // The second round is the last one with a purge, which synchronizes the replicas twice.
+    // The second round is the last one with a purge, which may synchronize the replicas twice.
     verify(harness).await;
     verify(harness).await;
     harness.put(&bucket, 0..90, 1).await;

@@ -18,6 +18,7 @@ mod saturation;
 mod segments;
 mod sites;
 mod uploads;
+mod tombstones;
 mod whole_cluster;
 mod widening;
 

@@ -37,6 +37,7 @@ use super::status::LocalStatus;
 use super::table::{
     InlineSource, MergeEffect, RecordInfo, Schema, TableId, Tables, VersionedRecord,
 };
+use super::tombstone_counts::TombstoneCounts;
 use super::version::Version;
 use super::votes::observers::Observers;
 use super::votes::voter_state::VoterState;
@@ -85,6 +86,7 @@ pub struct Replica {
     pub(in crate::tables) contested_rows: RepairQueue<ContestedRow>,
     /// The partitions that have changed since this node started.
     pub(in crate::tables) activity: Activity,
+    pub(in crate::tables) tombstones: TombstoneCounts,
     pub(in crate::tables) observers: Observers,
     pacer: Pacer,
 }
@@ -163,6 +165,7 @@ impl Replica {
             damage,
             contested_rows,
             activity: Activity::default(),
+            tombstones: TombstoneCounts::default(),
             observers: Observers::new(),
         })
     }

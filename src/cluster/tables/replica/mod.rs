@@ -36,6 +36,7 @@ pub(super) mod scan_codec;
 pub(super) mod slice_scan;
 pub(super) mod status;
 pub(super) mod table;
+pub(super) mod tombstone_counts;
 mod tombstone_spans;
 pub(super) mod version;
 pub(super) mod votes;

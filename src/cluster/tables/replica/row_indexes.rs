@@ -49,7 +49,11 @@ impl Replica {
         let before = before.map(RowFlags::of);
         let was_tombstone = before.is_some_and(|flags| flags.presence == Presence::Deleted);
         let index_key = || PurgeIndex::Tombstones.key(row.table, &row.stored(partition));
-        match self.tombstone_entry(row.table, after) {
+        let tombstone = self.tombstone_entry(row.table, after);
+        if tombstone.is_some() != was_tombstone {
+            self.tombstones.add(partition, row.table, if was_tombstone { -1 } else { 1 }, now);
+        }
+        match tombstone {
             Some(entry) => batch.put(Family::Local, index_key(), entry),
             None if was_tombstone => batch.delete(Family::Local, index_key()),
             None => {}

@@ -95,7 +95,7 @@ impl Repair {
                 }
                 let result = self.delegate_exchange(scope, one, other).await;
                 results.record(scope.partition, (one, other), result);
-                self.pause_for(Duration::ZERO).await;
+                self.sleep(self.round_pause()).await;
             }
         }
         if live.contains(&me) {
@@ -144,7 +144,7 @@ impl Repair {
                 completed.push(spoke);
             }
             results.record(scope.partition, (self.me(), spoke), result.map(|(report, _)| report));
-            self.pause_for(Duration::ZERO).await;
+            self.sleep(self.round_pause()).await;
         }
         completed
     }

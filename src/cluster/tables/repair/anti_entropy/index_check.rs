@@ -4,8 +4,6 @@
 //! counter next to the Merkle leaves, and a purge compares the index with that counter. This
 //! detects the tombstones of an older release after an upgrade, and again after a rollback.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use futures_util::future::join_all;
 
@@ -102,7 +100,8 @@ impl Repair {
             }
             from = page.next;
             if !is_idle {
-                self.pause_for(Duration::ZERO).await;
+                let is_indexed = matches!(selection, Selection::Due(..));
+                self.sleep(if is_indexed { self.round_pause() } else { self.backpressure() }).await;
             }
         }
         Ok(count)

@@ -36,6 +36,14 @@ pub(super) const BATCH_BYTES: usize = 1 << 20;
 /// The minimum pause between two batches.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
+/// Returns the share of a full pause that follows these rows. Under load, each exchange
+/// transfers a few writes that were in flight, and a full pause for each would stall the round.
+fn pause_share(rows: &[HandoffRow]) -> f64 {
+    let bytes: usize = rows.iter().map(|row| row.record.len() + row.inline_length as usize).sum();
+    let filled = rows.len().max(bytes / (BATCH_BYTES / BATCH_ROWS)).min(BATCH_ROWS);
+    filled as f64 / BATCH_ROWS as f64
+}
+
 /// An exchange in progress.
 pub(super) struct ExchangeSession<'a> {
     pub(super) repair: &'a Repair,
@@ -313,8 +321,9 @@ impl ExchangeSession<'_> {
             }
             rest = &rest[examined..];
             self.report.complete &= corrupt_rows == 0;
+            let share = pause_share(&rows);
             self.merge(tree, rows, bytes).await?;
-            self.repair.pause_for(PAUSE_MIN).await;
+            self.repair.sleep(self.repair.backpressure().mul_f64(share).max(PAUSE_MIN)).await;
         }
         Ok(())
     }
@@ -444,7 +453,7 @@ impl ExchangeSession<'_> {
         if rows.is_empty() {
             return Ok(());
         }
-        let sent = rows.len();
+        let (sent, share) = (rows.len(), pause_share(&rows));
         let (reply, _) = self.send_request(RepairOperation::Push { rows }, bytes.freeze()).await?;
         let RepairReply::Pushed { durable, pause_millis } = reply else {
             return Err(unexpected(&reply));
@@ -452,8 +461,8 @@ impl ExchangeSession<'_> {
         let accepted = durable.iter().filter(|durable| **durable).count();
         self.report.pushed += accepted as u64;
         self.report.complete &= accepted == sent;
-        let pause = Duration::from_millis(u64::from(pause_millis));
-        self.repair.pause_for(pause.max(PAUSE_MIN)).await;
+        let pause = Duration::from_millis(u64::from(pause_millis)).max(self.repair.backpressure());
+        self.repair.sleep(pause.mul_f64(share).max(PAUSE_MIN)).await;
         Ok(())
     }
 

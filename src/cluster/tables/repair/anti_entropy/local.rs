@@ -2,7 +2,7 @@
 //! functions block.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
@@ -35,8 +35,8 @@ pub(super) struct Trees {
     pub(super) sums: BTreeMap<TreeId, LeafSums>,
     /// The number of rows whose data is missing on this node.
     pub(super) missing: u64,
-    /// The tables that have at least one tombstone.
-    pub(super) tables_with_tombstones: BTreeSet<TableId>,
+    /// The number of tombstones in each table that has any.
+    pub(super) tombstones: BTreeMap<TableId, u64>,
 }
 
 /// Converts a wrapping counter to a row count. A negative counter is invalid and is treated as
@@ -66,9 +66,8 @@ pub(super) fn read_trees(meta: &dyn MetaStore, partition: Partition) -> Result<T
                     }
                     TreeEntry::RowCounter(RowCounter::Missing) => trees.missing += to_count(amount),
                     TreeEntry::RowCounter(RowCounter::Tombstones) => {
-                        trees
-                            .tables_with_tombstones
-                            .extend((to_count(amount) > 0).then_some(table));
+                        let rows = trees.tombstones.entry(table).or_default();
+                        *rows = rows.saturating_add(to_count(amount));
                     }
                 }
                 Visit::Next
@@ -76,6 +75,7 @@ pub(super) fn read_trees(meta: &dyn MetaStore, partition: Partition) -> Result<T
         }
     })?;
     trees.sums.retain(|_, sums| !sums.is_empty());
+    trees.tombstones.retain(|_, rows| *rows > 0);
     Ok(trees)
 }
 

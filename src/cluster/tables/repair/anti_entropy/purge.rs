@@ -5,21 +5,30 @@
 //! tombstones and purged too.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::purge_index::PurgeIndex;
 use crate::tables::replica::purge_watermarks::PurgeWatermarks;
+use crate::tables::replica::replica_set::ReplicaSet;
 use crate::tables::replica::row_key::RowKey;
 use crate::tables::replica::table::TableId;
 use quorate_base::causality::HybridTime;
-use quorate_base::env::probe;
+use quorate_base::env::{Backlog, BacklogReport, UnixMillis, probe};
 use quorate_base::reconfiguration::{PurgeAgreement, ReplicaAssignments, may_purge_tombstones};
-use quorate_base::ring::Partition;
+use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::NodeId;
 
 use super::index_check::Selection;
 use super::metrics;
-use super::service::{PartitionScope, Repair};
+use super::service::{PartitionScope, REQUEST_TIMEOUT, Repair};
+
+/// The time that a replica is given for each tombstone, including its longest pauses for clients.
+const TIME_PER_TOMBSTONE: Duration = Duration::from_millis(2);
+/// The longest wait for another replica's purge.
+const PURGE_TIMEOUT_MAX: Duration = Duration::from_secs(600);
+/// The time after its last erasure at which a purge counts as stuck.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl PartitionScope {
     /// Returns whether a repair round may purge tombstones after every pair of the replicas in
@@ -35,6 +44,31 @@ impl PartitionScope {
 }
 
 impl Repair {
+    /// Reports the tombstones of this node's partitions to the pacer.
+    pub(super) fn report_tombstones(&self, layout: &Layout) {
+        let (replica, now) = (self.coordinator.replica(), self.context().clock.wall());
+        let since = |time: UnixMillis| Duration::from_millis(now.0.saturating_sub(time.0));
+        let mut report = BacklogReport { tolerated_age: self.settings.fresh(), ..<_>::default() };
+        let owned = ReplicaSet::partitions_of(layout, self.me(), self.max_replication_factor());
+        for count in owned.flat_map(|it| replica.tombstones.of(it)).filter(|it| it.rows() > 0) {
+            report.size = report.size.saturating_add(count.rows());
+            let age = since(count.oldest).saturating_sub(self.settings.purge_lag);
+            // Unless the oldest tombstones are being erased, they may be waiting for a peer (I17).
+            if age > report.age {
+                report.age = age;
+                report.is_saturated = since(count.erased_at) < PROGRESS_TIMEOUT;
+            }
+        }
+        replica.pacer().report(Backlog::Tombstones, report);
+    }
+
+    /// Returns the timeout for another replica's purge. If the next round started before that purge
+    /// has finished, its exchanges would copy the remaining tombstones back.
+    pub(super) fn purge_timeout(&self, partition: Partition) -> Duration {
+        let rows = u32::try_from(self.coordinator.replica().tombstones.rows(partition));
+        (REQUEST_TIMEOUT + TIME_PER_TOMBSTONE * rows.unwrap_or(u32::MAX)).min(PURGE_TIMEOUT_MAX)
+    }
+
     /// Raises the purge watermarks durably, and then erases the local tombstones at or below them.
     /// This is safe only if every pair of replicas has completed an exchange since the
     /// [fence step](super::fence) chose these watermarks.
@@ -60,6 +94,7 @@ impl Repair {
             let due = Selection::Due(PurgeIndex::Tombstones, watermark);
             let purge = |row| self.purge_tombstone(row, partition, watermark);
             erased += self.for_each_row((partition, table), due, purge).await?;
+            self.coordinator.replica().tombstones.record_purge(partition, table, watermark);
         }
         erased += self.purge_deleted_buckets(partition, watermarks).await?;
         self.purge_promises(partition, watermarks.records).await?;
@@ -79,7 +114,10 @@ impl Repair {
         watermark: HybridTime,
     ) -> Result<bool, ReplicationError> {
         let is_erased = self.coordinator.replica().erase_if_due(&row, partition, watermark).await?;
-        if !is_erased {
+        if is_erased {
+            let now = self.context().clock.wall();
+            self.coordinator.replica().tombstones.record_erasure(partition, row.table, now);
+        } else {
             self.reindex(row, partition).await?;
         }
         Ok(is_erased)

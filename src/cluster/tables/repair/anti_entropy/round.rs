@@ -95,17 +95,27 @@ impl Repair {
         Ok(outcome)
     }
 
-    /// Raises the fence if a purge is due, which is the first step of the purge. The replicas are
-    /// synchronized first, so that a replica that was down for longer than the purge lag catches
-    /// up. The order matters because each Paxos-decided row below the fence can be repaired only by
-    /// a separate Paxos round.
+    /// Returns whether all replicas were verified after `time`, and none has been down since.
+    fn is_verified_after(&self, partition: Partition, time: HybridTime) -> bool {
+        let full = self
+            .verifications
+            .inspect(partition, |state| state.filter(|it| it.last.is_full())?.full);
+        full > Some(time) && !self.schedule.lock().had_outage(partition)
+    }
+
+    /// Raises the fence if a purge is due, which is the first step of the purge. If a replica may
+    /// lack rows below the fence, the replicas are synchronized first, because each Paxos-decided
+    /// row below the fence can be repaired only by a separate Paxos round.
     async fn sync_and_fence(
         &self,
         scope: &PartitionScope,
         live: &[NodeId],
         replicas: &[NodeId],
     ) -> Result<Option<PurgeWatermarks>, ReplicationError> {
-        if live == replicas && self.purge_fence_if_due(scope.partition).await?.is_some() {
+        if live == replicas
+            && let Some(fence) = self.purge_fence_if_due(scope.partition).await?
+            && !self.is_verified_after(scope.partition, fence)
+        {
             let exchanges = self.sync_replicas(scope, live).await?;
             if !all_pairs_exchanged(live, &exchanges.complete) {
                 probe::sometimes("diverged replicas delay the fence");
@@ -164,7 +174,10 @@ impl Repair {
             return Ok(None);
         }
         let old = fence.millis().saturating_sub(limits.purged.millis()) > lag;
-        let is_due = old || !self.tree_summary(partition).await?.tables_with_tombstones.is_empty();
+        // Under writes, a summary is never cached, and reads all leaves.
+        let is_due = old
+            || self.coordinator.replica().tombstones.rows(partition) > 0
+            || !self.tree_summary(partition).await?.tables_with_tombstones.is_empty();
         Ok(is_due.then_some(fence))
     }
 
@@ -176,6 +189,7 @@ impl Repair {
         replicas: &[NodeId],
         watermarks: PurgeWatermarks,
     ) {
+        let timeout = self.purge_timeout(scope.partition);
         let purging = replicas.iter().map(|replica| async move {
             if *replica == self.me() {
                 // The other replicas make the same check when they receive the request.
@@ -185,9 +199,8 @@ impl Repair {
                 }
                 return self.purge(scope.partition, watermarks).await.map(drop);
             }
-            self.call(scope, *replica, RepairOperation::Purge { purge: watermarks }, Bytes::new())
-                .await
-                .map(drop)
+            let purge = RepairOperation::Purge { purge: watermarks };
+            self.call_with_timeout(scope, *replica, purge, Bytes::new(), timeout).await.map(drop)
         });
         for purged in futures_util::future::join_all(purging).await {
             if let Err(error) = purged {

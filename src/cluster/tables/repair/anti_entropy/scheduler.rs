@@ -78,6 +78,7 @@ impl Repair {
         }
         self.discard_future_timestamps();
         self.update_gauges();
+        self.report_tombstones(&layout);
         observed.driven = self.driven_partitions(&layout).collect();
         let polls = layout.all_partitions().count() / PARTITIONS_PER_POLL;
         observed.next_survey = u32::try_from(polls).ok().map(|polls| now + POLL_INTERVAL * polls);
@@ -142,7 +143,7 @@ impl Repair {
         self.context().tasks.spawn("repair round", round.boxed()).detach();
         let rounds = u32::try_from(driven_partitions.len()).unwrap_or(u32::MAX).max(1);
         let spread = (self.settings.interval / 2 / rounds).min(ROUND_SPACING_MAX);
-        Some(if due == Urgency::Routine { spread } else { Duration::ZERO }.max(self.backpressure()))
+        Some(if due == Urgency::Routine { spread } else { Duration::ZERO }.max(self.round_pause()))
     }
 
     /// Schedules an early repair of all partitions shared with `peer`.

@@ -23,7 +23,7 @@ use crate::tables::replica::status::LocalStatus;
 use crate::tables::replica::table::TableId;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_message, encode_message};
-use quorate_base::env::{Monotonic, deadline_in};
+use quorate_base::env::{Backlog, Monotonic, deadline_in};
 use quorate_base::ring::{Epoch, Layout, Partition};
 use quorate_base::types::NodeId;
 use quorate_network::net::{Message, PeerError, call_large};
@@ -305,7 +305,15 @@ impl Repair {
     }
 
     pub(super) async fn pause_for(&self, minimum: Duration) {
-        let pause = minimum.max(self.backpressure());
+        self.sleep(minimum.max(self.backpressure())).await;
+    }
+
+    /// Returns the pause between the steps that lead to a purge. It shrinks as tombstones age.
+    pub(super) fn round_pause(&self) -> Duration {
+        self.coordinator.replica().pacer().pause_for(Backlog::Tombstones)
+    }
+
+    pub(super) async fn sleep(&self, pause: Duration) {
         if !pause.is_zero() {
             self.context().clock.sleep(pause).await;
         }

@@ -48,10 +48,14 @@ impl Repair {
         }
         let replica = self.coordinator.replica();
         let changes = replica.change_count(partition);
+        let counts = replica.tombstones.of(partition);
         // A node that cannot write can still be a source of rows, but cannot cache the result.
         let changes = replica.await_counted_changes().await.is_ok().then_some(changes);
         let trees = self.rows().scan_with(move |meta| local::read_trees(meta, partition));
-        let Trees { sums, missing, tables_with_tombstones } = trees.await?;
+        let Trees { sums, missing, tombstones } = trees.await?;
+        let (watermarks, now) = (self.purge_watermarks(partition), self.context().clock.wall());
+        replica.tombstones.correct(partition, &counts, &tombstones, watermarks, now);
+        let tables_with_tombstones = tombstones.into_keys().collect();
         let roots = self.roots.of(partition, &sums);
         let summary = Arc::new(TreeSummary { roots, tables_with_tombstones, missing, changes });
         self.summaries.lock().insert(partition, Arc::clone(&summary));
