@@ -17,7 +17,7 @@ use bytes::Bytes;
 use super::meta::{Family, KeyRange};
 
 /// Maximum bytes of all entries and their keys. Exceeding it clears the cache.
-const BYTES_MAX: usize = 4 << 20;
+const BYTES_MAX: usize = 16 << 20;
 /// Memory overhead of an entry in bytes, excluding its keys and summary.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
 /// Maximum number of concurrent writes to a scan's range. After more writes than this, the scan
@@ -240,7 +240,8 @@ mod tests {
 
         let first_keys = first_keys(&mut summaries);
         assert!(
-            first_keys.len() <= BYTES_MAX / ENTRY_OVERHEAD_BYTES && first_keys.contains(&u16::MAX)
+            first_keys.len() <= BYTES_MAX / (ENTRY_OVERHEAD_BYTES + 4)
+                && first_keys.contains(&u16::MAX)
         );
     }
 }

@@ -1,14 +1,16 @@
-//! The backlog of tombstones, and the cost of purging them.
+//! The backlog of tombstones, and the cost of purging them and of listing past them.
 
 use std::time::Duration;
 
 use futures_util::future::{join_all, select};
 use quorate_base::env::{Backlog, BacklogStatus};
+use quorate_catalog::{ListEntry, ListObjects};
 use quorate_cluster::tables::{Level, RepairSettings};
+use quorate_registry::BucketRecord;
 use quorate_simulation::cluster::ClusterOptions;
 use quorate_store::Family;
 
-use super::{TestCluster, cost_of, options, run};
+use super::{TestCluster, cost_of, key, options, run};
 
 const FAST_PURGES: RepairSettings =
     RepairSettings { interval: Duration::from_secs(3), purge_lag: Duration::from_secs(10) };
@@ -103,4 +105,41 @@ fn purge_and_journal_expiry_write_six_keys_for_each_object() {
     // They are the row, its votes, its leaf, the counter, the index entry and the journal entry.
     let keys = (many - few) as f64 / (400.0 * 3.0);
     assert!(keys < 6.5, "{keys} keys on each replica");
+}
+
+#[test]
+fn repeated_listing_skips_scattered_tombstones_but_sees_later_writes() {
+    run(ClusterOptions { repair: RepairSettings::default(), ..options() }, async |harness| {
+        let bucket = harness.bucket("sparse", Level::Strong).await;
+        let bucket = &BucketRecord { index_shards: 1, ..BucketRecord::clone(&bucket) };
+        let mut live: Vec<u32> = (0..900).step_by(10).collect();
+        for &number in &live {
+            harness.put(bucket, number..number + 1, 1).await;
+            harness.delete(bucket, number + 1..number + 10).await;
+        }
+        let list = async |live: &[u32]| {
+            let request = ListObjects { max: 80, ..ListObjects::default() };
+            let page = harness.node(0).catalog.list_objects(bucket, &request).await.unwrap();
+            assert_eq!(page.entries.len(), 80);
+            for (entry, number) in page.entries.iter().zip(live) {
+                assert!(
+                    matches!(entry, ListEntry::Object(it) if it.key == key(*number)),
+                    "{number}"
+                );
+            }
+        };
+        harness.sleep(1).await;
+
+        let mut rows = Vec::new();
+        for _ in 0..3 {
+            rows.push(cost_of(list(&live)).await.total.rows_read);
+        }
+        assert!(rows[2] * 4 < rows[0], "{rows:?}");
+
+        harness.delete(bucket, 400..401).await;
+        harness.put(bucket, 605..606, 1).await;
+        live[40] = 605;
+        live.sort_unstable();
+        list(&live).await;
+    });
 }

@@ -16,7 +16,7 @@ use super::row_format::{RowFlags, record_in};
 use super::row_key::stored_key;
 use super::scan_codec::{ROWS_VISITED_MAX, ScanItem, SliceRows, Tombstone};
 use super::table::{Presence, Schema, TableId};
-use super::tombstone_spans::{SpanCache, TombstoneSpan};
+use super::tombstone_spans::{SpanCache, SparseRecorder, SparseStep, TombstoneSpan};
 
 /// The maximum size of a scan response across all slices, in bytes. It is well below the message
 /// size limit.
@@ -168,6 +168,8 @@ struct SliceScanner<'a> {
     /// The tombstone span in progress: the stored key of its first row, and the number of rows
     /// visited before it.
     span: Option<(Bytes, usize)>,
+    /// The sparse span in progress. A common prefix, a full run or a cached span cancels it.
+    sparse: Option<SparseRecorder>,
     next: Option<Bytes>,
     /// The stored key at which the scan ends.
     end: Option<&'a [u8]>,
@@ -206,6 +208,7 @@ impl<'a> SliceScanner<'a> {
             run,
             span_cache: SpanCache::of(scan, cache),
             span: None,
+            sparse: None,
             next,
             end: None,
         }
@@ -224,10 +227,17 @@ impl<'a> SliceScanner<'a> {
             let first = key();
             if let Some(cached) = self.span_cache.get(&first).filter(|cached| self.may_skip(cached))
             {
+                self.sparse = None;
+                if !cached.steps.is_empty() {
+                    return self.replay(&cached);
+                }
                 self.visited += cached.rows - 1;
                 SKIPPED.inc_by(cached.rows as u64 - 1);
                 cached.run.into_iter().for_each(|(digest, first)| self.emit_run(first, digest));
                 return Visit::Seek([&cached.last[..], &[0]].concat());
+            }
+            if record.is_some() && self.sparse.is_none() {
+                self.sparse = Some(SparseRecorder::new(first.clone()));
             }
             self.span = Some((first, self.visited - 1));
         }
@@ -240,10 +250,47 @@ impl<'a> SliceScanner<'a> {
                 Some(ScanItem::Run { first, digest }) => Some((*digest, first.clone())),
                 _ => None,
             };
-            self.span_cache
-                .insert(first, TombstoneSpan { last: key(), rows: self.visited - before, run });
+            let (rows, steps) = (self.visited - before, Bytes::new());
+            self.span_cache.insert(first, TombstoneSpan { last: key(), rows, steps, run });
         }
         Visit::Next
+    }
+
+    /// Emits the items of a sparse span, whose first row is being visited.
+    fn replay(&mut self, span: &TombstoneSpan) -> Visit {
+        let mut steps = &span.steps[..];
+        self.visited += span.rows - 1;
+        while let Some(step) = SparseStep::take(&mut steps) {
+            if self.is_full() {
+                let next = if step.run_rows > 0 { step.run_first } else { step.sort };
+                self.next = Some(Bytes::copy_from_slice(next));
+                return Visit::Stop;
+            }
+            if step.run_rows > 0 {
+                SKIPPED.inc_by(step.run_rows as u64);
+                self.emit_run(span.steps.slice_ref(step.run_first), step.run_digest);
+            }
+            self.counted += 1;
+            self.emit_row(step.sort, step.record, Tombstone::Live);
+        }
+        Visit::Seek([&span.last[..], &[0]].concat())
+    }
+
+    /// Ends the run before a row, and adds both to the sparse span in progress.
+    fn end_run_before(&mut self, base: &[u8], sort: &[u8], record: &[u8]) {
+        let run_rows = self.run.rows;
+        self.end_run();
+        let Some(sparse) = self.sparse.take() else { return };
+        let (run_first, run_digest) = match self.items.last() {
+            Some(ScanItem::Run { first, digest }) => (&first[..], *digest),
+            _ => <_>::default(),
+        };
+        let step = SparseStep { run_rows, run_first, run_digest, sort, record };
+        self.sparse = sparse.add(base, &step, &self.span_cache);
+    }
+
+    const fn is_full(&self) -> bool {
+        self.counted >= self.limit || self.bytes >= self.bytes_max
     }
 
     /// Returns whether skipping `span` from its first row gives the same result as visiting all
@@ -257,7 +304,7 @@ impl<'a> SliceScanner<'a> {
 
     fn add_to_run(&mut self, sort: &[u8], record: &[u8]) {
         if self.run.rows == 0 {
-            self.run.first = Bytes::copy_from_slice(sort);
+            self.run.first = self.copy(sort);
         }
         for part in [sort, record] {
             self.run.digest_input.extend_from_slice(&(part.len() as u64).to_le_bytes());
@@ -265,6 +312,7 @@ impl<'a> SliceScanner<'a> {
         }
         self.run.rows += 1;
         if self.run.rows == RUN_ROWS_MAX || self.run.digest_input.len() >= RUN_BYTES_MAX {
+            self.sparse = None;
             self.end_run();
         }
     }
@@ -284,8 +332,7 @@ impl<'a> SliceScanner<'a> {
     }
 
     fn visit(&mut self, base: &[u8], sort: &[u8], value: &[u8]) -> Visit {
-        let full = self.counted >= self.limit || self.bytes >= self.bytes_max;
-        if full || self.visited >= ROWS_VISITED_MAX {
+        if self.is_full() || self.visited >= ROWS_VISITED_MAX {
             self.next = Some(Bytes::copy_from_slice(sort));
             return Visit::Stop;
         }
@@ -297,12 +344,15 @@ impl<'a> SliceScanner<'a> {
         };
         let record = record_in(value);
         let prefix = self.common_prefix(sort);
+        if prefix.is_some() {
+            self.sparse = None;
+        }
         match (deleted, &prefix) {
             (true, Some(_)) => return self.skip_tombstone(base, sort, None),
             (true, None) if self.items.len() >= self.limit => {
                 return self.skip_tombstone(base, sort, Some(record));
             }
-            _ => self.end_run(),
+            _ => self.end_run_before(base, sort, record),
         }
         self.span = None;
         self.counted += usize::from(!deleted || !self.accepts_runs);
@@ -317,9 +367,14 @@ impl<'a> SliceScanner<'a> {
             });
             return quorate_store::next_prefix(&seek).map_or(Visit::Stop, Visit::Seek);
         }
+        self.emit_row(sort, record, if deleted { Tombstone::Deleted } else { Tombstone::Live });
+        Visit::Next
+    }
+
+    fn emit_row(&mut self, sort: &[u8], record: &[u8], tombstone: Tombstone) {
         // Omit the records of tombstones, which no caller needs. Tombstones then fill a response
         // with records no faster than they fill a response with digests.
-        let includes_record = self.scan.want != ReadDetail::Digest && !deleted;
+        let includes_record = self.scan.want != ReadDetail::Digest && tombstone == Tombstone::Live;
         // If a live row comes without its record, the coordinator reads the row separately and gets
         // it from another replica.
         let listed = match self.scan.want {
@@ -335,10 +390,9 @@ impl<'a> SliceScanner<'a> {
         self.items.push(ScanItem::Row {
             sort,
             digest: digest_of(record),
-            tombstone: if deleted { Tombstone::Deleted } else { Tombstone::Live },
+            tombstone,
             record: listed,
         });
-        Visit::Next
     }
 
     /// Copies `bytes` into a buffer that is shared with neighboring items.
@@ -558,6 +612,31 @@ mod tests {
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(48))]
+
+        #[test]
+        fn cached_sparse_spans_do_not_change_results(
+            groups in prop::collection::vec((0..40_usize, 0..3_usize, 0..40_u8), 50),
+            requests in prop::collection::vec((any::<[bool; 2]>(), 1..40_u32, 0..20_u8), 16),
+        ) {
+            // Few groups form a full run, are hidden, or have a common prefix.
+            let pair = |&(deleted, live, odd): &(usize, usize, u8)| {
+                let deleted = if odd == 0 { 255 + live } else { deleted };
+                [(deleted, if odd == 1 { 2 } else { 0 }, odd == 2), (live, 3, odd == 3)]
+            };
+            let rows = rows_of(&groups.iter().flat_map(pair).collect::<Vec<_>>());
+            let cache = MemoryScanCache::default();
+            for ([is_ordinary, has_records], limit, from) in requests {
+                let visibility = if is_ordinary { ScanVisibility::Ordinary } else { ScanVisibility::All };
+                let want = if has_records { ReadDetail::Record } else { ReadDetail::Digest };
+                let (prefix, delimiter) = ("k/".into(), Some("/".into()));
+                let scan = ScanRequest { prefix, delimiter, visibility, want, ..digests() };
+                let slice = SliceRequest { from: format!("k/{from:02}").into(), ..entries(limit) };
+
+                let with_cache = scan_rows(&rows, &scan, &slice, &cache).0;
+
+                prop_assert_eq!(with_cache, scan_rows(&rows, &scan, &slice, &MemoryScanCache::default()).0);
+            }
+        }
 
         #[test]
         fn cached_spans_do_not_change_results(
