@@ -334,3 +334,19 @@ fn blob_files_are_rewritten_only_while_they_hold_garbage() {
     assert!(garbage() < before, "{} of {before}", garbage());
     assert_readable(&meta, 0..40);
 }
+
+#[test]
+fn deletions_leave_the_memtable_once_they_have_stopped() {
+    let directory = tempfile::tempdir().unwrap();
+    let meta = open(directory.path(), InlineStorage::Tables);
+    let mut batch = Batch::new();
+    (0..2_000).for_each(|number| batch.delete(Family::Objects, key(number)));
+    meta.write(&[batch], Durability::Derived).unwrap();
+
+    let remaining = [(); 2].map(|()| {
+        meta.tuner.lock().adjust(&meta, 1 << 40);
+        meta.int_property(Family::Objects, rocksdb::properties::NUM_DELETES_ACTIVE_MEM_TABLE)
+    });
+
+    assert_eq!(remaining, [2_000, 0]);
+}

@@ -33,6 +33,8 @@ const FREE_TO_KEEP: u64 = 24;
 const RECORD_BUFFER_DIVISOR: u64 = 8;
 /// Number of deletions or merge operands at which a memtable is flushed. Reads step over each one.
 pub(super) const SKIPPED_ENTRIES_MAX: u64 = 16_384;
+/// Number of deletions at which a memtable is flushed once they have stopped.
+const SETTLED_DELETIONS_MIN: u64 = 1_024;
 /// The percentages of garbage in blob files at which their collection starts and stops.
 const BLOB_GARBAGE_START: u64 = 20;
 const BLOB_GARBAGE_STOP: u64 = 10;
@@ -45,6 +47,8 @@ pub(super) struct Tuner {
     reserve_path: PathBuf,
     inline: InlineStorage,
     is_collecting_blobs: bool,
+    /// The deletions in each family's memtable at the previous adjustment.
+    deletions: [u64; Family::ALL.len()],
 }
 
 impl Tuner {
@@ -57,6 +61,7 @@ impl Tuner {
             reserve_path: directory.join(RESERVE_FILE),
             inline,
             is_collecting_blobs: true,
+            deletions: [0; Family::ALL.len()],
         }
     }
 
@@ -73,8 +78,27 @@ impl Tuner {
             let is_due = |it: &Family| flushes_all || slows_reads(meta, *it);
             Family::ALL.into_iter().filter(is_due).for_each(|it| flush(&meta.database, it));
         }
+        if free / FREE_TO_KEEP >= self.current {
+            self.flush_settled_deletions(meta);
+        }
         if self.inline == InlineStorage::BlobFiles {
             self.follow_blob_garbage(&meta.database);
+        }
+    }
+
+    /// Flushes the memtables of which a finished purge has filled a quarter with deletions. Scans
+    /// step over those until a compaction drops them, and an idle memtable is never flushed.
+    fn flush_settled_deletions(&mut self, meta: &RocksMeta) {
+        for (family, before) in Family::ALL.into_iter().zip(&mut self.deletions) {
+            let deletions = meta.int_property(family, properties::NUM_DELETES_ACTIVE_MEM_TABLE);
+            if std::mem::replace(before, deletions) == deletions
+                && deletions >= SETTLED_DELETIONS_MIN
+                && family != Family::Inline
+                && deletions
+                    >= meta.int_property(family, properties::NUM_ENTRIES_ACTIVE_MEM_TABLE) / 4
+            {
+                flush(&meta.database, family);
+            }
         }
     }
 
