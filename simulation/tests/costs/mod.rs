@@ -17,8 +17,8 @@ mod round_trips;
 mod saturation;
 mod segments;
 mod sites;
-mod uploads;
 mod tombstones;
+mod uploads;
 mod whole_cluster;
 mod widening;
 
