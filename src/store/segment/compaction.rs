@@ -25,6 +25,7 @@ use super::schedule::Schedule;
 use super::survey::Surveys;
 use super::totals::SegmentUsage;
 use super::{FragmentKey, SegmentNumber};
+use crate::disk::DiskSpace;
 use crate::error::StoreError;
 use crate::metrics::{BYTES_FREED, SEGMENTS_REMOVED};
 use quorate_base::env::mutation::{Mutation, is_planted};
@@ -100,6 +101,20 @@ pub struct CompactionReport {
     pub damaged: Vec<(ExtentId, u8)>,
 }
 
+/// The work that awaits compaction on one disk.
+#[derive(Clone, Debug)]
+pub struct CompactionBacklog {
+    /// The dead bytes of each closed segment that has reached the default threshold. Segments that
+    /// await a repair are omitted.
+    pub due: BTreeMap<u32, u64>,
+    /// The size of all closed segments in bytes.
+    pub file_bytes: u64,
+    /// The size of a full segment in bytes.
+    pub segment_size: u64,
+    /// The size and the free space of the disk.
+    pub space: DiskSpace,
+}
+
 /// The state carried between compaction steps. Losing it does not affect correctness.
 #[derive(Default)]
 pub(super) struct CompactionState {
@@ -173,6 +188,30 @@ impl SegmentLog {
         let schedule =
             Schedule { dead_percent_min: limits.dead_percent_min, now: Some(now), zero_after };
         self.compaction_step(limits, schedule).await
+    }
+
+    /// Returns the work that awaits compaction. No segment is due during a recount.
+    ///
+    /// # Errors
+    /// Returns an error if the free space cannot be measured.
+    #[doc(hidden)]
+    pub async fn compaction_backlog(&self) -> Result<CompactionBacklog, StoreError> {
+        let (inner, percent) = (Arc::clone(&self.inner), CompactionLimits::default().dead_percent_min);
+        let measure = move || {
+            let is_counted = inner.usage.totals().are_complete();
+            let segments = inner.usage.closed_segments();
+            let due = segments.iter().filter(|(_, it)| is_counted && it.is_dead_by(percent));
+            Ok(CompactionBacklog {
+                due: due.map(|(number, segment)| (number.0, segment.dead())).collect(),
+                file_bytes: segments.iter().map(|(_, it)| it.length).fold(0, u64::saturating_add),
+                segment_size: inner.segment_size,
+                space: inner.files.disk().space()?,
+            })
+        };
+        let mut backlog = self.inner.blocking(measure).await?;
+        let state = self.inner.compaction.lock().await;
+        backlog.due.retain(|number, _| !state.was_corrupt(SegmentNumber(*number)));
+        Ok(backlog)
     }
 
     async fn compaction_step(
@@ -313,10 +352,11 @@ impl CompactionState {
 
     /// Returns the victims that were previously skipped because of corruption.
     fn previously_corrupt(&self, victims: &BTreeSet<SegmentNumber>) -> BTreeSet<SegmentNumber> {
-        let was_corrupt = |number: &&SegmentNumber| {
-            self.deferred.get(number).is_some_and(|deferred| deferred.backoff > 1)
-        };
-        victims.iter().filter(was_corrupt).copied().collect()
+victims.iter().copied().filter(|number| self.was_corrupt(*number)).collect()
+    }
+
+    fn was_corrupt(&self, number: SegmentNumber) -> bool {
+        self.deferred.get(&number).is_some_and(|deferred| deferred.backoff > 1)
     }
 
     /// Counts one idle step against the backoff of every skipped segment.

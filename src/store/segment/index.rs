@@ -1,7 +1,7 @@
 //! The chunk index format. An extent's chunk locations are stored as *runs*. A run is a sequence of
 //! adjacent chunks of equal length in one segment.
 //!
-//! The same encoding is used in the seal (the extent's commit record in the log) and as the value
+//! The same encoding is used in the seal (the extent's commit record in the log) and in the value
 //! of the `Family::Chunks` row.
 
 use std::ops::Range;
@@ -221,34 +221,11 @@ pub(super) fn extent_key(key: FragmentKey) -> Bytes {
     bytes.freeze()
 }
 
-/// Returns the key of an extent's index row for one disk.
-pub(super) fn chunks_key(key: FragmentKey, disk: DiskId) -> Bytes {
-    let mut bytes = BytesMut::with_capacity(33);
-    bytes.put_slice(key.extent.as_bytes());
-    bytes.put_u8(key.fragment);
-    bytes.put_slice(disk.as_bytes());
-    bytes.freeze()
-}
-
 /// Parses a key of `Family::Extents` or `Family::Fresh`.
 pub(super) fn parse_extent_key(key: &[u8]) -> Option<FragmentKey> {
     let (extent, rest) = key.split_first_chunk::<16>()?;
     let [fragment] = rest else { return None };
     Some(FragmentKey { extent: ExtentId::from_bytes(*extent), fragment: *fragment })
-}
-
-/// Parses a key of `Family::Chunks`. Returns `None` if the row belongs to a disk other than `disk`.
-pub(super) fn parse_chunks_key(key: &[u8], disk: DiskId) -> Option<FragmentKey> {
-    let (extent_key, key_disk) = key.split_at_checked(17)?;
-    if key_disk != disk.as_bytes() {
-        return None;
-    }
-    parse_extent_key(extent_key)
-}
-
-/// Returns the disk id in a key of `Family::Chunks`.
-pub(super) fn disk_in_chunks_key(key: &[u8]) -> Option<DiskId> {
-    Some(DiskId::from_bytes(key.get(17..)?.try_into().ok()?))
 }
 
 /// Returns the key of a log's position in `Family::Local`.

@@ -7,11 +7,11 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::FragmentKey;
-use super::index::{
-    chunks_key, disk_in_chunks_key, extent_key, parse_chunks_key, parse_extent_key, sealed_runs,
-};
+use super::index::{extent_key, parse_extent_key, sealed_runs};
+use super::locations::Location;
 use super::log::SegmentLog;
 use super::recovery::INCOMPLETE;
+use super::shared_index::LogGroup;
 use crate::error::StoreError;
 use crate::meta::{Batch, Family, KeyRange, MetaStore, Visit, next_prefix};
 use quorate_base::types::{DiskId, ExtentId};
@@ -109,16 +109,8 @@ impl SegmentLog {
     /// # Errors
     /// Returns an error if the metadata store cannot be read.
     pub async fn fresh(&self, max: usize) -> Result<Vec<UnregisteredExtent>, StoreError> {
-        let reader = Arc::clone(&self.inner.reader);
-        let disk = self.inner.usage.disk();
-        let queue = Arc::clone(&self.inner.unregistered);
-        self.inner
-            .blocking(move || {
-                let keys = queue.next_batch(reader.meta(), max)?.into_iter();
-                keys.filter_map(|key| load_unregistered(reader.meta(), disk, key).transpose())
-                    .collect()
-            })
-            .await
+let group = self.inner.group.clone();
+self.inner.blocking(move || list_unregistered(&group, max)).await
     }
 
     /// Returns the unregistered extents whose seal survived a crash while some of their chunks did
@@ -164,8 +156,8 @@ pub(super) fn list_stored_extents(
         if stored.len() >= max {
             return Visit::Stop;
         }
-        let disk = disk.or_else(|| disk_in_chunks_key(key));
-        if let Some(key) = disk.and_then(|disk| parse_chunks_key(key, disk)) {
+        let wanted = Location::parse(key, row).filter(|it| disk.is_none_or(|disk| it.disk == disk));
+if let Some(Location { key, row, .. }) = wanted {
             let length = sealed_runs(row).map(|runs| runs.length());
             stored.push(StoredExtent { extent: key.extent, fragment: key.fragment, length });
         }
@@ -185,16 +177,12 @@ pub(super) fn incomplete_rows(meta: &dyn MetaStore) -> Result<Vec<ExtentId>, Sto
     Ok(incomplete)
 }
 
-/// Loads an unregistered extent. Returns `None` if it has been deleted.
-fn load_unregistered(
-    meta: &dyn MetaStore,
-    disk: DiskId,
-    key: FragmentKey,
-) -> Result<Option<UnregisteredExtent>, StoreError> {
-    if meta.get(Family::Chunks, &chunks_key(key, disk))?.is_none() {
-        return Ok(None);
+/// Implements [`SegmentLog::fresh`]. Blocks the calling thread.
+pub(super) fn list_unregistered(group: &LogGroup, max: usize) -> Result<Vec<UnregisteredExtent>, StoreError> {
+    let (meta, mut fresh) = (&*group.shared_index.locations.meta, Vec::new());
+    for key @ FragmentKey { extent, fragment } in group.unregistered.next_batch(meta, max)? {
+        let record = meta.get(Family::Extents, &extent_key(key))?;
+        fresh.extend(record.map(|record| UnregisteredExtent { extent, fragment, record }));
     }
-    let record = meta.get(Family::Extents, &extent_key(key))?;
-    let FragmentKey { extent, fragment } = key;
-    Ok(record.map(|record| UnregisteredExtent { extent, fragment, record }))
+    Ok(fresh)
 }

@@ -56,7 +56,7 @@ pub(super) struct Inner {
     pub(super) headroom: Arc<Headroom>,
     pub(super) group: LogGroup,
     /// The size of a full segment in bytes.
-    segment_size: u64,
+    pub(super) segment_size: u64,
     /// The compaction state. The lock serializes compaction steps.
     pub(super) compaction: tokio::sync::Mutex<CompactionState>,
     tasks: Arc<dyn Tasks>,
@@ -95,7 +95,8 @@ impl SegmentLog {
         tasks: Arc<dyn Tasks>,
         options: SegmentOptions,
     ) -> Result<(Self, RecoveryReport), StoreError> {
-        Self::open_in_group(disk, meta, tasks, options, LogGroup::single()).await
+        let group = LogGroup::new(&meta, options.disk, 1);
+Self::open_in_group(disk, meta, tasks, options, group).await
     }
 
     /// Behaves like [`SegmentLog::open`] for one of several logs that share a metadata store.
@@ -112,12 +113,9 @@ impl SegmentLog {
         let reserve = Reserve { segment: options.segment_size.0, metadata: meta.working_room() };
         let runner = Arc::clone(&tasks);
         let recovered = blocking(&tasks, move || {
-            let usage = match &shared_index {
-                Some(shared_index) => shared_index.attach(options.disk)?,
-                None => UsageTracker::load(options.disk, Arc::clone(&rows))?,
-            };
+            let usage = shared_index.attach(options.disk)?;
             let recovered =
-                recover(&recovering, &*rows, &usage, shared_index.as_deref(), &suspects)?;
+                recover(&recovering, &*rows, &usage, &shared_index, &suspects)?;
             // The writer is created on an async thread, so its file must already be open.
             recovered.active.map(|it| recovering.get_or_open(it.segment)).transpose()?;
             Ok((recovered, usage, Arc::new(Headroom::open(recovering, reserve, runner)?)))
@@ -143,7 +141,8 @@ impl SegmentLog {
             writer: Mutex::new(writer),
         });
         let task = driver::start("segment writer", &write_queue, Arc::clone(&tasks));
-        let reader = Arc::new(Reader::new(options.disk, meta, Arc::clone(&files)));
+        let locations = Arc::clone(&group.shared_index.locations);
+let reader = Arc::new(Reader::new(options.disk, locations, Arc::clone(&files)));
         let compaction = tokio::sync::Mutex::default();
         let inner = Inner {
             write_queue,
@@ -289,7 +288,7 @@ impl SegmentLog {
         // Recovery replays only seals whose rows were not yet durable. Once this batch is durable,
         // the rows derived from the extent's seal are also durable, so recovery cannot resurrect
         // the extent.
-        self.inner.usage.delete_extent(FragmentKey { extent, fragment }, batch);
+        self.inner.group.shared_index.delete(FragmentKey { extent, fragment }, batch);
     }
 
     /// Deletes the index row of an extent that may have been stored here but has no readable
@@ -303,8 +302,8 @@ impl SegmentLog {
         extent: ExtentId,
         fragment: u8,
     ) -> Result<bool, StoreError> {
-        let usage = Arc::clone(&self.inner.usage);
-        let forget = move || usage.delete_unsealed(FragmentKey { extent, fragment });
+        let index = Arc::clone(&self.inner.group.shared_index);
+        let forget = move || index.delete_unsealed(FragmentKey { extent, fragment });
         self.inner.blocking(forget).await
     }
 
@@ -314,7 +313,8 @@ impl SegmentLog {
     /// Returns [`StoreError::Damaged`] if the extent may have been stored here but its seal is
     /// unreadable.
     pub fn find(&self, extent: ExtentId, fragment: u8) -> Result<Option<SealedExtent>, StoreError> {
-        self.inner.reader.find(FragmentKey { extent, fragment })
+        let key = FragmentKey { extent, fragment };
+self.inner.usage.row(key)?.map_or(Ok(None), |row| self.inner.reader.describe(key, &row))
     }
 
     /// Reads and verifies the first chunks of a range in one call on a blocking thread. It returns

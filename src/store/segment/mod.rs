@@ -91,12 +91,15 @@
 mod cache_eviction;
 mod compaction;
 mod deferred;
+mod conversion;
 mod disks;
+mod extent_locks;
 mod file_check;
 mod files;
 mod headroom;
 mod index;
 mod inventory;
+mod locations;
 mod log;
 mod reader;
 mod record;
@@ -120,7 +123,7 @@ mod zeroing;
 
 use std::path::PathBuf;
 
-pub use compaction::{CompactionLimits, CompactionReport, CompactionStep};
+pub use compaction::{CompactionBacklog, CompactionLimits, CompactionReport, CompactionStep};
 pub use disks::{
     CapacityUse, DiskChangeError, DiskCondition, DiskDetails, DiskDirectories, Disks,
     DisksDependencies, DrainingDisk, has_unflagged_missing_extents,

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::files::SegmentFiles;
-use super::index::{ChunkLocation, IndexRow, Runs, chunks_key, extent_key};
+use super::index::{ChunkLocation, IndexRow, Runs, extent_key};
+use super::locations::Locations;
 use super::record::{HEADER_BYTES, PAYLOAD_BYTES_MAX, RecordHeader, RecordKind};
 use super::{FragmentKey, SealedExtent, saturating_u64};
 use crate::error::StoreError;
-use crate::meta::{Cached, Family, MetaStore};
+use crate::meta::{Family, MetaStore};
 use crate::metrics::{BYTES_READ, BYTES_READ_CACHED, CORRUPT_READS};
 use quorate_base::codec::Crc32c;
 use quorate_base::env::mutation::{Mutation, is_planted};
@@ -32,24 +33,25 @@ pub type CheckedChunk = (Crc32c, Bytes);
 
 pub(super) struct Reader {
     disk: DiskId,
-    meta: Arc<dyn MetaStore>,
+    locations: Arc<Locations>,
     files: Arc<SegmentFiles>,
     /// A counter of in-flight reads. Each multi-chunk read holds a clone while it blocks.
     in_flight: Arc<()>,
 }
 
 impl Reader {
-    pub(super) fn new(disk: DiskId, meta: Arc<dyn MetaStore>, files: Arc<SegmentFiles>) -> Self {
-        Self { disk, meta, files, in_flight: Arc::default() }
+    pub(super) fn new(disk: DiskId, locations: Arc<Locations>, files: Arc<SegmentFiles>) -> Self {
+        Self { disk, locations, files, in_flight: Arc::default() }
     }
 
     pub(super) fn meta(&self) -> &dyn MetaStore {
-        &*self.meta
+        &*self.locations.meta
     }
 
-    pub(super) fn find(&self, key: FragmentKey) -> Result<Option<SealedExtent>, StoreError> {
-        let Some(runs) = self.runs(key)? else { return Ok(None) };
-        let Some(record) = self.meta.get(Family::Extents, &extent_key(key))? else {
+    /// Returns the size and the record of the extent that has the index row `row`.
+    pub(super) fn describe(&self, key: FragmentKey, row: &[u8]) -> Result<Option<SealedExtent>, StoreError> {
+        let runs = self.decode(key, row)?;
+        let Some(record) = self.meta().get(Family::Extents, &extent_key(key))? else {
             return Ok(None);
         };
         Ok(Some(SealedExtent { length: runs.length(), chunks: runs.chunks(), record }))
@@ -57,11 +59,13 @@ impl Reader {
 
     /// Returns the chunk locations of a sealed extent.
     pub(super) fn runs(&self, key: FragmentKey) -> Result<Option<Runs>, StoreError> {
-        let Some(row) = self.meta.get(Family::Chunks, &chunks_key(key, self.disk))? else {
-            return Ok(None);
-        };
-        match IndexRow::decode(&row) {
-            Some((IndexRow::Sealed(runs), [])) => Ok(Some(runs)),
+        self.locations.row_on(key, self.disk)?.map(|row| self.decode(key, &row)).transpose()
+    }
+
+    /// Returns the chunk locations in an index row.
+    pub(super) fn decode(&self, key: FragmentKey, row: &[u8]) -> Result<Runs, StoreError> {
+        match IndexRow::decode(row) {
+            Some((IndexRow::Sealed(runs), [])) => Ok(runs),
             Some((IndexRow::Suspect, [])) => {
                 Err(self
                     .corruption_error(key, "the extent's seal was in a corrupt part of a segment"))
@@ -72,15 +76,12 @@ impl Reader {
         }
     }
 
-    /// Returns a page cache reader for a sealed extent, provided that its index row is cached and
-    /// the disk is not busy.
-    pub(super) fn cached_extent(self: &Arc<Self>, key: FragmentKey) -> Option<CachedExtent> {
+    /// Returns a page cache reader for the extent with the index row `row`, unless the disk is busy.
+    pub(super) fn cached_extent(self: &Arc<Self>, key: FragmentKey, row: &[u8]) -> Option<CachedExtent> {
         if Arc::strong_count(&self.in_flight) > BUSY_READS_MIN {
             return None;
         }
-        let row = self.meta.get_cached(Family::Chunks, &chunks_key(key, self.disk));
-        let Ok(Cached::Known(Some(row))) = row else { return None };
-        let (IndexRow::Sealed(runs), []) = IndexRow::decode(&row)? else { return None };
+        let (IndexRow::Sealed(runs), []) = IndexRow::decode(row)? else { return None };
         Some(CachedExtent { reader: Arc::clone(self), key, runs })
     }
 

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::FragmentKey;
-use super::index::{Runs, disk_in_chunks_key, extent_key, parse_chunks_key, sealed_runs};
+use super::index::{Runs, extent_key, sealed_runs};
+use super::locations::Location;
 use super::log::Inner;
 use super::record::HEADER_LENGTH;
 use super::totals::CountedKeys;
@@ -36,10 +37,7 @@ impl Inner {
             self.usage.totals().unmeasured.remove(&number);
         }
         let Some(_counting) = self.group.counting.try_lock() else { return Ok(()) };
-        let mut trackers = match &self.group.shared_index {
-            Some(shared_index) => shared_index.trackers(),
-            None => vec![Arc::clone(&self.usage)],
-        };
+        let mut trackers = self.group.shared_index.trackers();
         for _ in 0..budget {
             trackers.retain(|usage| usage.totals().scanned != CountedKeys::All);
             count_page(self.reader.meta(), &trackers)?;
@@ -60,8 +58,7 @@ fn count_page(meta: &dyn MetaStore, trackers: &[Arc<UsageTracker>]) -> Result<()
     let mut found: BTreeMap<DiskId, BTreeMap<FragmentKey, Runs>> = BTreeMap::new();
     let (mut rows, mut reached) = (0, CountedKeys::All);
     meta.scan(Family::Chunks, &KeyRange { start, end: None }, &mut |key, row| {
-        let Some(disk) = disk_in_chunks_key(key) else { return Visit::Next };
-        let Some(key) = parse_chunks_key(key, disk) else { return Visit::Next };
+        let Some(Location { key, disk, row, .. }) = Location::parse(key, row) else { return Visit::Next };
         // An undecodable row is not counted. Reads of its extent report the corruption.
         found.entry(disk).or_default().insert(key, sealed_runs(row).unwrap_or_default());
         rows += 1;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::files::SegmentFiles;
-use super::index::{IndexRow, Runs, chunks_key, extent_key, sealed_runs};
+use super::index::{IndexRow, Runs, extent_key, sealed_runs};
 use super::reader::read_checked;
 use super::record::{FileHeader, HEADER_LENGTH, RecordAddress, RecordKind};
 use super::scan::{BadSpan, FoundSeal, LostRecords, SegmentScan, scan};
@@ -90,7 +90,7 @@ pub(super) fn recover(
     files: &SegmentFiles,
     meta: &dyn MetaStore,
     usage: &Arc<UsageTracker>,
-    shared_index: Option<&SharedIndex>,
+    shared_index: &SharedIndex,
     suspect_segments: &SuspectSet,
 ) -> Result<RecoveredLog, StoreError> {
     suspect_segments.load(meta)?;
@@ -175,7 +175,7 @@ struct Replay {
 struct Recovery<'a> {
     files: &'a SegmentFiles,
     disk: DiskId,
-    shared_index: Option<&'a SharedIndex>,
+    shared_index: &'a SharedIndex,
     suspect_segments: &'a SuspectSet,
     last: Option<SegmentNumber>,
     replay: Replay,
@@ -318,20 +318,16 @@ impl Recovery<'_> {
             self.replay_seal(&mut rows, seal, absence)?;
         }
         for key in suspects {
-            if rows.current(key)?.is_none() && self.other_disk(key)?.is_none() {
-                rows.batch.put(
-                    Family::Chunks,
-                    chunks_key(key, self.disk),
-                    IndexRow::Suspect.encode(),
-                );
+let index = self.shared_index;
+if !rows.replayed.contains_key(&key) && index.locations.find(key)?.is_none() {
+index.assign(key, None, self.disk, IndexRow::Suspect.encode(), &mut rows.batch);
                 self.report.suspects.push((key.extent, key.fragment));
                 rows.flush_if_large()?;
             }
         }
         self.report.suspects.truncate(REPORTED_MAX);
         if let Some(end) = self.replay.end.filter(|end| Some(*end) != stored_position) {
-            let write = |rows| meta.write(&[rows], Durability::Synced);
-            usage.advance(end, &[], std::mem::take(&mut rows.batch), write)?;
+            usage.advance(end, &[], std::mem::take(&mut rows.batch), Durability::Synced)?;
         }
         rows.flush(Durability::Synced)?;
         let newest = self.last.max(stored_position.map(|stored_position| stored_position.segment));
@@ -366,14 +362,15 @@ impl Recovery<'_> {
         }
         // It is unknown which of the two disks sealed the extent last, but either copy is
         // acceptable if it is intact.
-        if let Some((shared_index, other)) = self.shared_index.zip(self.other_disk(seal.key)?) {
-            if moved || !self.is_intact(&seal, None)? {
-                return Ok(());
-            }
-            shared_index.evict(seal.key, other, &mut rows.batch);
-        }
-        rows.usage.announce_change(seal.key, &mut rows.batch);
-        rows.batch.put(Family::Chunks, chunks_key(seal.key, self.disk), seal.row.clone());
+let previous = self.shared_index.locations.find(seal.key)?;
+let is_elsewhere = previous.as_ref().is_some_and(|previous| previous.disk != self.disk);
+if is_elsewhere && (moved || !self.is_intact(&seal, None)?) {
+    return Ok(());
+}
+let (counted, batch) = (before.clone().unwrap_or_default(), &mut rows.batch);
+let pin = rows.usage.announce_change(seal.key, &counted, batch);
+batch.attach_guard(Arc::new(pin));
+self.shared_index.assign(seal.key, previous.as_ref(), self.disk, seal.row.clone(), batch);
         if !moved || before.is_none() {
             let is_complete =
                 self.replay.corrupt_spans.is_empty() || self.is_intact(&seal, None)?;
@@ -384,12 +381,6 @@ impl Recovery<'_> {
         rows.replayed.insert(seal.key, seal.row);
         self.report.replayed_seals += 1;
         rows.flush_if_large()
-    }
-
-    /// Returns the other disk that stores the extent, if any.
-    fn other_disk(&self, key: FragmentKey) -> Result<Option<DiskId>, StoreError> {
-        let Some(shared_index) = self.shared_index else { return Ok(None) };
-        Ok(shared_index.find_disk(key)?.filter(|disk| *disk != self.disk))
     }
 
     /// Returns whether the chunks of `seal` are readable. Chunks that have the same location in

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 
 use super::compaction::{CompactionReport, CompactionRound};
 use super::index::{ChunkLocation, IndexRow, Runs};
@@ -21,6 +22,8 @@ use crate::metrics::BYTES_COMPACTED;
 /// Maximum number of moved extents that share one sync.
 const MOVES_PER_SYNC: usize = 256;
 const BYTES_PER_SYNC: u64 = 8 << 20;
+/// Maximum bytes of the extents that are read and appended together.
+const GROUP_BYTES_MAX: u64 = 4 << 20;
 
 /// An extent with chunks in the victims.
 pub(super) struct Candidate {
@@ -29,9 +32,87 @@ pub(super) struct Candidate {
     pub(super) runs: Arc<Runs>,
 }
 
+impl Candidate {
+    /// Returns the change that makes the index row point to `copies`, which are keyed by chunk number.
+    fn moved_to(self, copies: &BTreeMap<u32, ChunkLocation>) -> Move {
+        let mut moved = Runs::default();
+        for (number, located) in (0..).zip(self.runs.iter()) {
+            moved.push(copies.get(&number).copied().unwrap_or(located));
+        }
+        let chunks = moved.chunks();
+        Move { key: self.key, expected: self.row, row: IndexRow::Sealed(moved).encode(), chunks }
+    }
+}
+
 impl Inner {
     /// Moves every movable extent in `extents` out of the victims.
     pub(super) async fn move_all(
+        &self,
+        round: &mut CompactionRound,
+        extents: Vec<Candidate>,
+        report: &mut CompactionReport,
+    ) -> Result<(), StoreError> {
+        let (mut group, mut group_bytes, mut others) = (Vec::new(), 0, Vec::new());
+        let is_intact_victim = |(number, _): (SegmentNumber, u64)| {
+            round.victims.contains(&number) && !round.previously_corrupt.contains(&number)
+        };
+        for extent in extents {
+            let length = extent.runs.length();
+            if length > GROUP_BYTES_MAX / 2 || !extent.runs.bytes_by_segment().all(is_intact_victim) {
+                others.push(extent);
+                continue;
+            }
+            if group.len() >= MOVES_PER_SYNC || group_bytes + length > GROUP_BYTES_MAX {
+                others.extend(self.move_together(std::mem::take(&mut group), report).await?);
+                group_bytes = 0;
+            }
+            group_bytes += length;
+            group.push(extent);
+        }
+        others.extend(self.move_together(group, report).await?);
+        self.move_singly(round, others, report).await
+    }
+
+    /// Moves whole extents with one write, and returns those that it could not read. Each write waits
+    /// for the syncs of clients, so one write per extent could not keep up with many clients.
+    async fn move_together(&self, group: Vec<Candidate>, report: &mut CompactionReport) -> Result<Vec<Candidate>, StoreError> {
+        let (usage, reader) = (Arc::clone(&self.usage), Arc::clone(&self.reader));
+        let read = move || {
+            let (mut intact, mut unread) = (Vec::new(), Vec::new());
+            for extent in group {
+                if !usage.is_current(extent.key, &extent.row)? {
+                    continue;
+                }
+                let numbers = 0..extent.runs.chunks();
+                let read = reader.read_many(extent.key, &extent.runs, numbers.clone());
+                match read.into_iter().collect::<Result<Vec<_>, _>>() {
+                    Ok(chunks) if chunks.len() == numbers.len() => intact.push((extent, chunks)),
+                    _ => unread.push(extent),
+                }
+            }
+            Ok((intact, unread))
+        };
+        let (intact, unread) = self.blocking(read).await?;
+        let (mut extents, mut copies) = (Vec::new(), Vec::new());
+        for (extent, chunks) in intact {
+            copies.push(self.copy(extent.key, 0..extent.runs.chunks(), chunks));
+            extents.push(extent);
+        }
+        let (copies, mut moves, mut outcome) = (join_all(copies).await, Vec::new(), Ok(unread));
+        for (extent, copied) in extents.into_iter().zip(copies) {
+            match copied {
+                Ok(locations) => {
+                    report.copied_bytes += locations.iter().map(ChunkLocation::bytes).sum::<u64>();
+                    moves.push(extent.moved_to(&(0..).zip(locations).collect()));
+                }
+                Err(error) => outcome = Err(error),
+            }
+        }
+        report.moved_extents += self.move_rows(moves).await?;
+        outcome
+    }
+
+    async fn move_singly(
         &self,
         round: &mut CompactionRound,
         extents: Vec<Candidate>,
@@ -96,21 +177,13 @@ impl Inner {
                 Err(error) => return Err(error),
             }
         }
-        let Candidate { key, row, runs } = extent;
         if is_corrupt {
-            report.damaged.push((key.extent, key.fragment));
+            report.damaged.push((extent.key.extent, extent.key.fragment));
         }
         if copies.is_empty() {
             return Ok(None);
         }
-        let mut moved = Runs::default();
-        for (number, located) in (0..).zip(runs.iter()) {
-            moved.push(copies.get(&number).copied().unwrap_or(located));
-        }
-        let bytes = copies.values().map(ChunkLocation::bytes).sum();
-        let chunks = moved.chunks();
-        let row_after = IndexRow::Sealed(moved).encode();
-        Ok(Some((bytes, Move { key, expected: row, row: row_after, chunks })))
+Ok(Some((copies.values().map(ChunkLocation::bytes).sum(), extent.moved_to(&copies))))
     }
 
     /// Reads and verifies all of an extent's chunks in `victim`.

@@ -21,7 +21,7 @@ use bytes::BufMut;
 use super::index::{IndexRow, Runs, extent_key, parse_extent_key, sealed_runs, take_u32};
 use super::record::RecordAddress;
 use super::totals::{CountedKeys, SegmentUsage, Totals};
-use super::{FragmentKey, SegmentNumber};
+use super::{FragmentKey, SegmentNumber, conversion};
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
 use quorate_base::env::UnixMillis;
@@ -41,7 +41,8 @@ const SUMMARY_SEGMENTS_MAX: usize = 4;
 const KEY_BYTES: usize = 17;
 
 /// Records the boot count of this start. If the previous start was not recorded, an older release
-/// may have deleted extents, so the totals of all disks are invalidated. Blocks the calling thread.
+/// may have changed the index, so the totals of all disks and the progress of the index conversion
+/// are invalidated. Blocks the calling thread.
 ///
 /// # Errors
 /// Returns an error if the metadata store fails.
@@ -49,6 +50,7 @@ pub fn note_boot(meta: &dyn MetaStore, boot: u64) -> Result<(), StoreError> {
     let (mut batch, previous) = (Batch::new(), boot.wrapping_sub(1).to_le_bytes());
     if meta.get(Family::Local, BOOT_KEY)?.as_deref() != Some(&previous[..]) {
         delete_prefix(meta, SUMMARY_PREFIX, &mut batch)?;
+ conversion::rewind(meta, &mut batch)?;
     }
     batch.put(Family::Local, BOOT_KEY, boot.to_le_bytes().to_vec());
     meta.write(&[batch], Durability::Synced)

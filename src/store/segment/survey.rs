@@ -11,7 +11,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::index::{decode_runs, parse_chunks_key};
+use super::index::decode_runs;
+use super::locations::Location;
 use super::log::Inner;
 use super::scan::{ChunkList, ScanDepth, list_chunks};
 use super::totals::SegmentUsage;
@@ -142,9 +143,10 @@ impl Inner {
             return Ok(found);
         }
         INDEX_SCANS.inc();
-        let mut decoded = Ok(());
+        let (mut decoded, locations) = (Ok(()), &self.group.shared_index.locations);
         self.reader.meta().scan(Family::Chunks, &KeyRange::prefix([]), &mut |key, row| {
-            let Some(key) = parse_chunks_key(key, self.usage.disk()) else { return Visit::Next };
+            let here = Location::parse(key, row).filter(|it| locations.may_be_on(it, self.usage.disk()));
+let Some(Location { key, row, .. }) = here else { return Visit::Next };
             decoded = decode_runs(key, row).map(|runs| {
                 for (number, _) in runs.bytes_by_segment() {
                     found.entry(number).and_modify(|keys| keys.push(key));

@@ -21,13 +21,14 @@ use super::FragmentKey;
 use super::index::{extent_key, parse_extent_key};
 use crate::error::StoreError;
 use crate::meta::{Family, KeyRange, MetaStore, Visit};
+use quorate_base::env::IoMutex;
 
 /// Maximum number of keys in memory. It exceeds the number that any caller requests at once.
 const KEYS_MAX: usize = 1 << 16;
 
 /// The extents that are waiting to be registered.
 pub(super) struct UnregisteredQueue {
-    key_set: Mutex<KeySet>,
+    key_set: IoMutex<KeySet>,
     /// Held during a scan, so that no caller mistakes a partly loaded set for a complete one.
     scanning: Mutex<()>,
     keys_max: usize,
@@ -48,13 +49,18 @@ impl UnregisteredQueue {
         let signal = Arc::new(Notify::new());
         // Rows from an earlier run may be waiting.
         signal.notify_one();
-        let key_set = Mutex::new(KeySet { keys: BTreeSet::new(), is_partial: true });
+        let key_set = IoMutex::new(KeySet { keys: BTreeSet::new(), is_partial: true });
         Self { key_set, scanning: Mutex::default(), keys_max, signal }
     }
 
     /// Returns the signal that is notified when extents are added.
     pub(super) fn signal(&self) -> Arc<Notify> {
         Arc::clone(&self.signal)
+    }
+
+    /// Returns the number of keys in memory.
+    pub(super) fn count(&self) -> usize {
+        self.key_set.lock().keys.len()
     }
 
     /// Adds extents whose rows have been written.

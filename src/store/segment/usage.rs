@@ -1,13 +1,8 @@
 //! The usage tracker of a disk. Every change to an index row passes through it, so that it can keep
-//! the segment totals exact and keep compaction away from extents that are being deleted.
+//! the segment totals exact.
 //!
 //! # Invariants
-//! 1. After [`UsageTracker::delete_extent`], compaction does not replace the extent's row until the
-//!    batch and all its clones have been written or dropped.
-//! 2. A row is moved only if it is still the row whose chunks were copied. A row without an extent
-//!    record is deleted only while the record is still missing. In both cases, the check and the
-//!    write happen under one lock. That lock is also taken to delete or seal an extent.
-//! 3. A row changes only while its extent is pinned. The totals include the runs in the extent's
+//! 1. A row changes only while its extent is pinned. The totals include the runs in the extent's
 //!    entry in `pinned` if it has one, and otherwise the runs of its row.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -16,10 +11,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
-use super::index::{
-    ChunkLocation, Runs, chunks_key, decode_position, decode_runs, encode_position, extent_key,
-    position_key, sealed_runs,
-};
+use super::index::{ChunkLocation, Runs, decode_position, decode_runs, encode_position, position_key};
+use super::locations::Locations;
 use super::record::RecordAddress;
 use super::stored_totals::{PendingWrite, StoredTotals};
 use super::totals::{SegmentUsage, Totals};
@@ -43,9 +36,16 @@ pub(super) struct Move {
     pub(super) chunks: u32,
 }
 
+/// The runs of an extent on one disk, before and after a write of its index row.
+pub(super) struct RunsChange {
+    pub(super) key: FragmentKey,
+    pub(super) before: Runs,
+    pub(super) after: Runs,
+}
+
 pub(super) struct UsageTracker {
     disk: DiskId,
-    meta: Arc<dyn MetaStore>,
+    locations: Arc<Locations>,
     /// Held while totals are written, so that they are stored in order. It is taken before `state`.
     writing: Mutex<()>,
     pub(super) state: IoMutex<UsageState>,
@@ -73,7 +73,7 @@ pub(super) struct PinnedExtent {
 }
 
 /// A guard that pins an extent until it is dropped.
-struct ExtentPin {
+pub(super) struct ExtentPin {
     usage: Arc<UsageTracker>,
     key: FragmentKey,
 }
@@ -85,6 +85,13 @@ impl Drop for ExtentPin {
 }
 
 impl UsageState {
+    /// Pins an extent whose row has the runs `current`. Its byte count then stays exact even if other
+    /// writers change the row.
+    fn pin(&mut self, key: FragmentKey, current: &Runs) {
+        let unpinned = || PinnedExtent { counted: current.clone(), ..PinnedExtent::default() };
+        self.pinned.entry(key).or_insert_with(unpinned).pin_count += 1;
+    }
+
     /// Adds the journal entry of a pinned extent to `batch`.
     fn journal(&mut self, key: FragmentKey, batch: &mut Batch) {
         let Some(pinned) = self.pinned.get_mut(&key) else { return };
@@ -132,9 +139,9 @@ impl UsageState {
 impl UsageTracker {
     /// Loads the log position and the totals of `disk`, which need not be online. Blocks the calling
     /// thread.
-    pub(super) fn load(disk: DiskId, meta: Arc<dyn MetaStore>) -> Result<Arc<Self>, StoreError> {
-        let mut stored = StoredTotals::new(disk, read_position(&*meta, disk)?);
-        let (totals, journal) = match stored.load(&*meta) {
+    pub(super) fn load(disk: DiskId, locations: Arc<Locations>) -> Result<Arc<Self>, StoreError> {
+        let mut stored = StoredTotals::new(disk, read_position(&*locations.meta, disk)?);
+        let (totals, journal) = match stored.load(&*locations.meta) {
             Err(error @ StoreError::Damaged { .. }) => {
                 log::error!(%error, %disk, "failed to read the segment totals");
                 (Totals::default(), BTreeMap::new())
@@ -145,7 +152,7 @@ impl UsageTracker {
         let unpinned = |(key, counted)| (key, PinnedExtent { counted, ..<_>::default() });
         let pinned = journal.into_iter().map(unpinned).collect();
         let state = IoMutex::new(UsageState { totals, stored, pinned, released, open_extents: 0 });
-        let tracker = Self { disk, meta, writing: Mutex::default(), state };
+        let tracker = Self { disk, locations, writing: Mutex::default(), state };
         tracker.settle(usize::MAX);
         Ok(Arc::new(tracker))
     }
@@ -180,7 +187,8 @@ impl UsageTracker {
 
     /// Returns whether `row` is still the extent's index row and the extent is not pinned.
     pub(super) fn is_current(&self, key: FragmentKey, row: &[u8]) -> Result<bool, StoreError> {
-        self.check_row(&self.state.lock(), key, row)
+        let is_pinned = self.state.lock().is_pinned(key);
+Ok(!is_pinned && self.row(key)?.as_deref() == Some(row))
     }
 
     /// Records the length of a segment that was created, extended or recovered.
@@ -217,70 +225,24 @@ impl UsageTracker {
         self.state.lock().open_extents = count;
     }
 
-    /// Adds the deletion of an extent to `batch`, and pins the extent against compaction until the
-    /// batch is written or dropped.
-    pub(super) fn delete_extent(self: &Arc<Self>, key: FragmentKey, batch: &mut Batch) {
-        let mut state = self.pin_for_batch(key, batch);
-        // An extent is deleted from every disk, but only one disk has bytes to account for.
-        if state.pinned.get(&key).is_some_and(|pinned| pinned.counted.chunks() > 0) {
-            state.journal(key, batch);
-        }
-        batch.delete(Family::Chunks, chunks_key(key, self.disk));
-        batch.delete(Family::Fresh, extent_key(key));
-    }
-
-    /// Prepares `batch` for a change to an extent's index row. The totals follow once the batch has
-    /// been written and dropped, or at the next start.
-    pub(super) fn announce_change(self: &Arc<Self>, key: FragmentKey, batch: &mut Batch) {
-        self.pin_for_batch(key, batch).journal(key, batch);
-    }
-
-    fn pin_for_batch<'a>(
-        self: &'a Arc<Self>,
-        key: FragmentKey,
-        batch: &mut Batch,
-    ) -> MutexGuard<'a, UsageState> {
-        self.settle(SETTLED_PER_DELETE);
+    /// Prepares `batch` for a change to an index row that has the runs `current`. The returned pin
+    /// must outlive the batch. The totals follow once it is dropped, or at the next start.
+    pub(super) fn announce_change(self: &Arc<Self>, key: FragmentKey, current: &Runs, batch: &mut Batch) -> ExtentPin {
         let mut state = self.state.lock();
-        self.pin(&mut state, key);
-        state.pinned.entry(key).and_modify(|pinned| pinned.is_announced = true);
-        batch.attach_guard(Arc::new(ExtentPin { usage: Arc::clone(self), key }));
-        state
-    }
-
-    /// Deletes the index row of an extent that has no extent record. Returns false if it has a
-    /// record or is being sealed or deleted. Blocks the calling thread.
-    pub(super) fn delete_unsealed(&self, key: FragmentKey) -> Result<bool, StoreError> {
-        // A seal pins the extent while it writes its rows. Either that write has finished and the
-        // record exists, or it starts after this lock is released and its new row is retained.
-        let mut state = self.state.lock();
-        if state.is_pinned(key) || self.meta.get(Family::Extents, &extent_key(key))?.is_some() {
-            return Ok(false);
-        }
-        let mut rows = Batch::new();
-        self.pin(&mut state, key);
-        state.journal(key, &mut rows);
-        rows.delete(Family::Chunks, chunks_key(key, self.disk));
-        rows.delete(Family::Fresh, extent_key(key));
-        // If a crash restores the row, a later pass finds it again.
-        let written = self.meta.write(&[rows], Durability::Derived);
-        state.release(key);
-        written.map(|()| true)
-    }
-
-    /// Pins an extent, so that compaction cannot move its row until it is released. The extent's
-    /// byte count stays exact even if other writers change the row in the meantime.
-    fn pin(&self, state: &mut UsageState, key: FragmentKey) {
-        let pinned = state.pinned.entry(key).or_insert_with(|| PinnedExtent {
-            counted: self.runs(key).unwrap_or_default(),
-            ..PinnedExtent::default()
+        state.pin(key, current);
+        state.journal(key, batch);
+        drop(state);
+        // Deletions run on async threads, so they settle only extents whose rows are cached.
+        self.settle_with(SETTLED_PER_DELETE, |key| {
+            let here = self.locations.find_cached(key)?.filter(|it| it.disk == self.disk);
+            Some(here.map_or_else(|| Ok(Runs::default()), |it| decode_runs(key, &it.row)))
         });
-        pinned.pin_count += 1;
+        ExtentPin { usage: Arc::clone(self), key }
     }
 
     /// Returns the extent's current index row.
     pub(super) fn row(&self, key: FragmentKey) -> Result<Option<Bytes>, StoreError> {
-        self.meta.get(Family::Chunks, &chunks_key(key, self.disk))
+        self.locations.row_on(key, self.disk)
     }
 
     /// Returns the runs in the extent's current index row, or an error if the row is undecodable.
@@ -298,15 +260,21 @@ impl UsageTracker {
     /// Counts the current rows of up to `max` extents that are no longer pinned. Their rows now show
     /// whether the change was committed.
     fn settle(&self, max: usize) {
+        self.settle_with(max, |key| Some(self.runs(key)));
+    }
+
+    /// Settles extents until `read` has no result for one.
+    fn settle_with(&self, max: usize, read: impl Fn(FragmentKey) -> Option<Result<Runs, StoreError>>) {
         for _ in 0..max {
             let mut state = self.state.lock();
             let Some(key) = state.released.pop_front() else { return };
-            if state.is_pinned(key) {
+            if state.pinned.get(&key).is_none_or(|pinned| pinned.pin_count > 0) {
                 continue;
             }
+            let Some(now) = read(key) else { return state.released.push_front(key) };
             let Some(pinned) = state.pinned.remove(&key) else { continue };
             // If the row is unreadable, its bytes remain counted as live.
-            if let Ok(now) = self.runs(key) {
+            if let Ok(now) = now {
                 state.totals.replace(key, &pinned.counted, &now);
             }
             if let Some(number) = pinned.entry {
@@ -315,31 +283,36 @@ impl UsageTracker {
         }
     }
 
-    /// Adds the log position and the totals to `rows`, which hold the rows of `seals`, and calls
-    /// `write` to write them.
+    /// Writes `rows`, which hold the rows of `changes`, together with the log position and the totals.
     pub(super) fn advance(
         &self,
         position: RecordAddress,
-        seals: &[(FragmentKey, &Runs)],
+        changes: &[RunsChange],
         mut rows: Batch,
-        write: impl FnOnce(Batch) -> Result<(), StoreError>,
+        durability: Durability,
     ) -> Result<(), StoreError> {
         let _writing = self.writing.lock();
-        for (key, runs) in seals {
-            let mut state = self.state.lock();
-            self.pin(&mut state, *key);
-            state.count(*key, runs, &mut rows);
+        let mut state = self.state.lock();
+        for RunsChange { key, before, after } in changes {
+            state.pin(*key, before);
+            state.count(*key, after, &mut rows);
         }
         rows.put(Family::Local, position_key(self.disk), encode_position(position));
-        let pending = self.state.lock().begin_write(Some(position), &mut rows);
-        let written = write(rows);
+        let pending = state.begin_write(Some(position), &mut rows);
+        drop(state);
+        let written = self.locations.meta.write(&[rows], durability);
         let mut state = self.state.lock();
         state.end_write(pending, &written);
-        for (key, _) in seals {
-            state.release(*key);
+        for RunsChange { key, .. } in changes {
+            let is_counted = |pinned: &PinnedExtent| pinned.pin_count == 1 && !pinned.is_announced;
+            if written.is_ok() && state.pinned.get(key).is_some_and(is_counted) {
+                state.pinned.remove(key);
+            } else {
+                state.release(*key);
+            }
         }
         drop(state);
-        self.settle(seals.len());
+        self.settle(changes.len());
         written
     }
 
@@ -354,50 +327,9 @@ impl UsageTracker {
         let position = state.stored.position;
         let pending = state.begin_write(position, &mut rows);
         drop(state);
-        let written = self.meta.write(&[rows], Durability::Derived);
+        let written = self.locations.meta.write(&[rows], Durability::Derived);
         self.state.lock().end_write(pending, &written);
         written
-    }
-
-    fn check_row(
-        &self,
-        state: &UsageState,
-        key: FragmentKey,
-        row: &[u8],
-    ) -> Result<bool, StoreError> {
-        Ok(!state.is_pinned(key) && self.row(key)?.as_deref() == Some(row))
-    }
-
-    /// Replaces the rows that can still be moved, in one write with the log position. Returns the
-    /// number of moved rows.
-    pub(super) fn relocate(
-        &self,
-        moves: &[Move],
-        position: RecordAddress,
-    ) -> Result<u64, StoreError> {
-        let _writing = self.writing.lock();
-        // The lock is held until the rows are written. A deletion that started earlier has pinned
-        // its extent, so that row is not moved. A deletion that starts later deletes the new row.
-        let mut state = self.state.lock();
-        let (mut moved, mut rows) = (Vec::new(), Batch::new());
-        for relocation in moves {
-            if self.check_row(&state, relocation.key, &relocation.expected)? {
-                moved.push(relocation);
-            }
-        }
-        for Move { key, row, .. } in moved.iter().copied() {
-            self.pin(&mut state, *key);
-            state.count(*key, &sealed_runs(row).unwrap_or_default(), &mut rows);
-            rows.put(Family::Chunks, chunks_key(*key, self.disk), row.clone());
-            state.release(*key);
-        }
-        rows.put(Family::Local, position_key(self.disk), encode_position(position));
-        let pending = state.begin_write(Some(position), &mut rows);
-        let written = self.meta.write(&[rows], Durability::Derived);
-        state.end_write(pending, &written);
-        drop(state);
-        self.settle(moved.len());
-        written.map(|()| super::saturating_u64(moved.len()))
     }
 
     /// Returns, in order, the segments that compaction may process. The last segment and segments

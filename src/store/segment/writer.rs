@@ -18,13 +18,13 @@ use quorate_base::env::{log, probe};
 use super::cache_eviction::{range_to_evict, remaining_range_to_evict};
 use super::files::SegmentFiles;
 use super::headroom::{Headroom, WriteSource};
-use super::index::{ChunkLocation, IndexRow, Runs, chunks_key, extent_key};
+use super::index::{ChunkLocation, IndexRow, Runs, extent_key};
 use super::record::{
     HEADER_BYTES, HEADER_LENGTH, RecordAddress, RecordHeader, RecordKind, encode_file_header,
 };
 use super::recovery::RecoveredLog;
 use super::request::{Action, Reply, Request, Work};
-use super::shared_index::LogGroup;
+use super::shared_index::{LogGroup, NewRow};
 use super::usage::{Move, UsageTracker};
 use super::{FragmentKey, SegmentNumber, SegmentOptions, rejection_error, saturating_u64};
 
@@ -307,7 +307,8 @@ impl Writer {
         }
         let end = self.sync_active()?;
         probe::crash_point("compaction copies synced but index rows not yet moved");
-        self.usage.relocate(&sealed, end)
+        let rows: Vec<_> = sealed.iter().map(|it| NewRow { key: it.key, row: &it.row, expected: Some(&it.expected) }).collect();
+self.log_group.shared_index.write_rows(&self.usage, end, &rows, Batch::new())
     }
 
     /// Implements [`Work::Checkpoint`].
@@ -320,8 +321,7 @@ impl Writer {
             // Recovery never replays a seal before this position, regardless of the segments that
             // the seal points to.
             let end = self.sync_active()?;
-            let write = |rows| self.meta.write(&[rows], Durability::Synced);
-            self.usage.advance(end, &[], Batch::new(), write)?;
+            self.usage.advance(end, &[], Batch::new(), Durability::Synced)?;
         } else {
             self.meta.sync()?;
         }
@@ -475,21 +475,15 @@ impl Writer {
     fn sync_and_derive(&mut self, seals: &[PendingSeal]) -> Result<(), StoreError> {
         let end = self.sync_active()?;
         probe::crash_point("segment synced but rows not yet derived");
-        let disk = self.options.disk;
-        let mut rows = Batch::new();
+let (mut rows, mut sealed) = (Batch::new(), Vec::with_capacity(seals.len()));
         for seal in seals {
-            rows.put(Family::Chunks, chunks_key(seal.key, disk), seal.row.clone());
+            sealed.push(NewRow { key: seal.key, row: &seal.row, expected: None });
             rows.put(Family::Extents, extent_key(seal.key), seal.record.clone());
             rows.put(Family::Fresh, extent_key(seal.key), Bytes::new());
         }
-        let sealed: Vec<_> = seals.iter().map(|seal| (seal.key, &seal.runs)).collect();
-        let keys = || seals.iter().map(|seal| seal.key);
-        self.usage.advance(end, &sealed, rows, |rows| match &self.log_group.shared_index {
-            None => self.meta.write(&[rows], Durability::Derived),
-            Some(shared_index) => shared_index.take_over(disk, keys(), rows),
-        })?;
+self.log_group.shared_index.write_rows(&self.usage, end, &sealed, rows)?;
         SEALS.inc_by(saturating_u64(seals.len()));
-        self.log_group.unregistered.add(keys());
+        self.log_group.unregistered.add(seals.iter().map(|seal| seal.key));
         Ok(())
     }
 

@@ -3,7 +3,8 @@
 use super::Disks;
 use crate::error::StoreError;
 use crate::meta::{Family, KeyRange, Visit};
-use crate::segment::index::{disk_in_chunks_key, parse_chunks_key, sealed_runs};
+use crate::segment::index::{decode_runs, extent_key, sealed_runs};
+use crate::segment::locations::Location;
 use crate::segment::{FragmentKey, SuspectSegments};
 use quorate_base::types::{DiskId, ExtentId};
 
@@ -45,9 +46,9 @@ impl Disks {
         let _only_thread = self.inner.damage_lock.lock().await;
         self.blocking(move |disks| {
             let suspects = &disks.inner.log_group.suspects;
-            for usage in disks.trackers() {
-                let runs = usage.runs(FragmentKey { extent, fragment })?;
-                runs.bytes_by_segment().for_each(|(it, _)| suspects.insert(usage.disk(), it));
+            let found = disks.index().locations.find(FragmentKey { extent, fragment })?;
+if let Some(Location { key, disk, row, .. }) = found {
+decode_runs(key, &row)?.bytes_by_segment().for_each(|(it, _)| suspects.insert(disk, it));
             }
             suspects.store(disks.meta());
             Ok(())
@@ -66,11 +67,11 @@ impl Disks {
     ) -> Result<Page, StoreError> {
         let suspects = suspects.0.clone();
         let affected = move |key: &[u8], row: &[u8]| {
-            let disk = disk_in_chunks_key(key)?;
+            let Location { key, disk, row, .. } = Location::parse(key, row)?;
             let is_affected = sealed_runs(row).is_none_or(|runs| {
                 runs.bytes_by_segment().any(|(number, _)| suspects.contains_key(&(disk, number)))
             });
-            is_affected.then_some((disk, parse_chunks_key(key, disk)?.extent))
+            is_affected.then_some((disk, key.extent))
         };
         self.blocking(move |disks| {
             let (mut extents, mut next, mut rows) = (Vec::new(), None, 0);
@@ -78,8 +79,9 @@ impl Disks {
                 Family::Chunks,
                 &KeyRange { start, end: None },
                 &mut |key, row| {
-                    if rows == PAGE_ROWS {
-                        next = Some(key.to_vec());
+                    if rows >= PAGE_ROWS && let Some(location) = Location::parse(key, row) {
+// The disk id in the key may change before the next page is read.
+next = Some(extent_key(location.key).to_vec());
                         return Visit::Stop;
                     }
                     rows += 1;

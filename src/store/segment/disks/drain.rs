@@ -10,11 +10,12 @@ use super::discovery::{LABEL_FILE, PROBE_FILE, read_label, remove_segments};
 use super::roster::{self, Entry, Role};
 use super::slot::Slot;
 use super::write::Route;
-use super::{DiskTopology, Disks};
+use super::Disks;
 use crate::disk::{Create, Disk};
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
-use crate::segment::index::{disk_in_chunks_key, position_key};
+use crate::segment::index::position_key;
+use crate::segment::locations::Location;
 use crate::segment::inventory::list_stored_extents;
 use crate::segment::suspects::SUSPECTS_KEY;
 use crate::segment::{FragmentKey, SealedExtent, SegmentLog, StoredExtent};
@@ -245,8 +246,8 @@ impl Disks {
     /// Counts the extents on `disk`. Blocks the calling thread.
     fn count_extents(&self, disk: DiskId) -> Result<u64, StoreError> {
         let mut extents = 0;
-        self.meta().scan(Family::Chunks, &KeyRange::prefix([]), &mut |key, _| {
-            extents += u64::from(disk_in_chunks_key(key) == Some(disk));
+        self.meta().scan(Family::Chunks, &KeyRange::prefix([]), &mut |key, value| {
+extents += u64::from(Location::parse(key, value).is_some_and(|it| it.disk == disk));
             Visit::Next
         })?;
         Ok(extents)
@@ -260,9 +261,7 @@ impl Disks {
                 (slot.entry.directory.clone().into(), "the disk was released".to_owned());
             log.inner.stop(&StoreError::Stopped { path, reason });
         }
-        if let DiskTopology::Multiple(shared_index) = &self.inner.topology {
-            shared_index.detach(slot.id);
-        }
+        self.index().detach(slot.id);
     }
 
     /// Closes the files of a fenced disk, so that it can be unmounted.

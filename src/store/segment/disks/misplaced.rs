@@ -20,9 +20,8 @@ use serde::{Deserialize, Serialize};
 use super::Disks;
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
-use crate::segment::index::{
-    disk_in_chunks_key, extent_key, parse_chunks_key, parse_extent_key, sealed_runs,
-};
+use crate::segment::index::{extent_key, parse_extent_key, sealed_runs};
+use crate::segment::locations::{Location, Locations};
 use crate::segment::{FragmentKey, StoredExtent};
 use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::env::UnixMillis;
@@ -164,7 +163,7 @@ impl Disks {
             let (media, mut found) = (disks.disk_media(), Vec::new());
             for key in keys {
                 let FragmentKey { extent, fragment } = key;
-                match misplaced_length(disks.meta(), &media, key)? {
+                match misplaced_length(&disks.index().locations, &media, key)? {
                     None => index.note(key),
                     length => found.push(StoredExtent { extent, fragment, length }),
                 }
@@ -203,7 +202,7 @@ impl Disks {
                     summary.surveyed_at = Some(now.0);
                 }
             }
-            store_differences(meta, &media, keys, &mut summary)?;
+            store_differences(&disks.index().locations, &media, keys, &mut summary)?;
             let has_more = is_survey_due && summary.survey_from.is_some();
             *index.summary.lock() = Summary { is_stored: true, ..summary };
             Ok(has_more)
@@ -216,27 +215,14 @@ impl Disks {
     }
 }
 
-/// Parses a key of `Family::Chunks`, and also returns whether its extent is misplaced.
-fn classify(media: &DiskMedia, chunks_key: &[u8]) -> Option<(FragmentKey, bool)> {
-    let disk = disk_in_chunks_key(chunks_key)?;
-    let key = parse_chunks_key(chunks_key, disk)?;
-    Some((key, media.get(&disk).is_some_and(|medium| *medium != Medium::of(key.extent))))
+fn is_misplaced<Row>(media: &DiskMedia, location: &Location<Row>) -> bool {
+    media.get(&location.disk).is_some_and(|medium| *medium != Medium::of(location.key.extent))
 }
 
 /// Returns the length of an extent if the chunk index shows that the extent is misplaced.
-fn misplaced_length(
-    meta: &dyn MetaStore,
-    media: &DiskMedia,
-    key: FragmentKey,
-) -> Result<Option<u64>, StoreError> {
-    let mut length = None;
-    meta.scan(Family::Chunks, &KeyRange::prefix(extent_key(key)), &mut |chunks_key, row| {
-        if let Some((_, true)) = classify(media, chunks_key) {
-            length = sealed_runs(row).map(|runs| runs.length());
-        }
-        Visit::Stop
-    })?;
-    Ok(length)
+fn misplaced_length(locations: &Locations, media: &DiskMedia, key: FragmentKey) -> Result<Option<u64>, StoreError> {
+    let misplaced = locations.find(key)?.filter(|location| is_misplaced(media, location));
+    Ok(misplaced.and_then(|location| sealed_runs(&location.row)).map(|runs| runs.length()))
 }
 
 /// Returns the keys with `prefix` whose extent is `from` or a later one.
@@ -272,8 +258,8 @@ fn survey_page(
     keys: &mut BTreeSet<FragmentKey>,
 ) -> Result<Option<ExtentId>, StoreError> {
     let mut rows = Vec::new();
-    meta.scan(Family::Chunks, &range_from(&[], from), &mut |chunks_key, _| {
-        rows.extend(classify(media, chunks_key));
+    meta.scan(Family::Chunks, &range_from(&[], from), &mut |key, value| {
+rows.extend(Location::parse(key, value).map(|it| (it.key, is_misplaced(media, &it))));
         if rows.len() > SURVEY_PAGE_ROWS { Visit::Stop } else { Visit::Next }
     })?;
     let mut next = rows.get(SURVEY_PAGE_ROWS).map(|(key, _)| key.extent);
@@ -290,17 +276,17 @@ fn survey_page(
 
 /// Corrects the entries of `keys` and the totals in one write.
 fn store_differences(
-    meta: &dyn MetaStore,
+    locations: &Locations,
     media: &DiskMedia,
     keys: BTreeSet<FragmentKey>,
     summary: &mut Summary,
 ) -> Result<(), StoreError> {
-    let mut batch = Batch::new();
+    let (meta, mut batch) = (&locations.meta, Batch::new());
     for key in keys {
         let medium = Medium::of(key.extent);
         let entry = [prefix(medium), &extent_key(key)[..]].concat();
         let before = meta.get(Family::Local, &entry)?.map(|value| decode_length(&value));
-        let after = misplaced_length(meta, media, key)?;
+        let after = misplaced_length(locations, media, key)?;
         match after {
             _ if after == before => continue,
             Some(length) => batch.put(Family::Local, entry, length.to_le_bytes().to_vec()),

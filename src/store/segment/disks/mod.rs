@@ -54,7 +54,6 @@ use super::files::SegmentFiles;
 use super::headroom::{Headroom, Reserve, WriteSource};
 use super::log::SegmentLog;
 use super::shared_index::{LogGroup, SharedIndex};
-use super::usage::UsageTracker;
 use super::{FragmentKey, SegmentOptions, SegmentStats};
 use crate::disk::{Disk, DiskSpace, Mounts};
 use crate::error::StoreError;
@@ -119,7 +118,8 @@ pub struct Disks {
 struct Inner {
     dependencies: Arc<DisksDependencies>,
     log_group: LogGroup,
-    topology: DiskTopology,
+    /// The log of a node that has no other disk. That disk never goes offline.
+    only_log: Option<SegmentLog>,
     slots: RwLock<Vec<Slot>>,
     /// Configured directories that are not in use, with the reason for each.
     unused: Mutex<BTreeMap<String, String>>,
@@ -127,6 +127,8 @@ struct Inner {
     routes: Mutex<BTreeMap<FragmentKey, Route>>,
     /// Per-disk limits on concurrent reads.
     reads: Mutex<BTreeMap<DiskId, Arc<Semaphore>>>,
+    /// The limit on concurrent lookups that wait for the metadata store.
+    lookups: Arc<Semaphore>,
     /// The online disks that currently do not respond.
     stalled: Mutex<BTreeSet<DiskId>>,
     /// Notified while a disk is stalled.
@@ -148,14 +150,6 @@ struct Inner {
     troubled: Arc<Notify>,
 }
 
-/// The method for finding the disk that stores an extent.
-enum DiskTopology {
-    /// The node has only ever had this one log.
-    Single(SegmentLog),
-    /// The shared index records the disk of each extent.
-    Multiple(Arc<SharedIndex>),
-}
-
 impl Disks {
     /// Discovers the node's disks, initializes new ones and recovers their logs. An unusable disk
     /// does not make this call fail. It is logged and reported by [`Disks::facts`].
@@ -170,11 +164,10 @@ impl Disks {
             return Self::open_single(dependencies).await;
         }
         let Discovery { disks, unused } = discovery::discover(&dependencies, roster).await?;
-        let shared_index = Arc::new(SharedIndex::new(Arc::clone(&dependencies.meta)));
-        dependencies.attach_all(&disks, &shared_index).await;
-        let logs = dependencies.folders.others().count() + 1;
-        let log_group =
-            LogGroup { shared_index: Some(Arc::clone(&shared_index)), logs, ..LogGroup::single() };
+let logs = dependencies.folders.others().count() + 1;
+let log_group = LogGroup::new(&dependencies.meta, dependencies.home_id, logs);
+log_group.shared_index.locations.load_progress()?;
+dependencies.attach_all(&disks, &log_group.shared_index).await;
         let mut slots = Vec::new();
         for disk in disks {
             slots.push(dependencies.open_slot(disk, &log_group).await?);
@@ -186,7 +179,7 @@ impl Disks {
         let disks = Self::assemble(
             dependencies,
             log_group,
-            DiskTopology::Multiple(shared_index),
+            None,
             slots,
             metadata_headroom,
         );
@@ -196,7 +189,7 @@ impl Disks {
     }
 
     async fn open_single(dependencies: Arc<DisksDependencies>) -> Result<Self, StoreError> {
-        let log_group = LogGroup::single();
+        let log_group = LogGroup::new(&dependencies.meta, dependencies.home_id, 1);
         let log = dependencies
             .open_log(dependencies.home_id, Arc::clone(&dependencies.home), &log_group)
             .await?;
@@ -206,7 +199,7 @@ impl Disks {
         Ok(Self::assemble(
             dependencies,
             log_group,
-            DiskTopology::Single(log),
+            Some(log),
             vec![slot],
             metadata_headroom,
         ))
@@ -215,18 +208,19 @@ impl Disks {
     fn assemble(
         dependencies: Arc<DisksDependencies>,
         log_group: LogGroup,
-        topology: DiskTopology,
+        only_log: Option<SegmentLog>,
         slots: Vec<Slot>,
         metadata_headroom: Arc<Headroom>,
     ) -> Self {
         let inner = Inner {
             dependencies,
             log_group,
-            topology,
+            only_log,
             slots: RwLock::new(slots),
             unused: Mutex::default(),
             routes: Mutex::default(),
             reads: Mutex::default(),
+lookups: Arc::new(Semaphore::new(read::CONCURRENT_LOOKUPS_MAX)),
             stalled: Mutex::default(),
             stall_signal: Notify::new(),
             metadata_headroom,
@@ -251,7 +245,7 @@ impl Disks {
     /// offline.
     #[must_use]
     pub fn are_several(&self) -> bool {
-        matches!(self.inner.topology, DiskTopology::Multiple(_))
+        self.inner.only_log.is_none()
     }
 
     /// Returns the logs of the online disks that are not retiring, for compaction. Do not retain
@@ -267,9 +261,9 @@ impl Disks {
     /// stopped.
     #[must_use]
     pub fn stopped(&self) -> Option<StoreError> {
-        match &self.inner.topology {
-            DiskTopology::Single(log) => log.stopped(),
-            DiskTopology::Multiple(_) => {
+        match &self.inner.only_log {
+            Some(log) => log.stopped(),
+            None => {
                 self.writable_logs().is_empty().then(|| self.no_usable_disk_error())
             }
         }
@@ -281,7 +275,7 @@ impl Disks {
     /// Returns an error if the metadata store cannot be synced.
     pub async fn checkpoint(&self) -> Result<(), StoreError> {
         self.blocking(|disks| {
-            let saved = disks.trackers().iter().try_for_each(|usage| usage.save());
+            let saved = disks.index().trackers().iter().try_for_each(|usage| usage.save());
             saved.and(disks.meta().sync())
         })
         .await
@@ -291,17 +285,32 @@ impl Disks {
     /// they are unknown. The disk may be offline.
     #[must_use]
     pub fn extents_on(&self, disk: DiskId) -> Option<u64> {
-        let usage = self.trackers().into_iter().find(|usage| usage.disk() == disk)?;
+        let usage = self.index().tracker(disk)?;
         let totals = usage.totals();
         let sealed = totals.segments.values().map(|segment| segment.sealed);
         totals.are_complete().then(|| sealed.fold(0, u64::saturating_add))
     }
 
-    fn trackers(&self) -> Vec<Arc<UsageTracker>> {
-        match &self.inner.topology {
-            DiskTopology::Single(log) => vec![Arc::clone(&log.inner.usage)],
-            DiskTopology::Multiple(shared_index) => shared_index.trackers(),
-        }
+    fn index(&self) -> &SharedIndex {
+        &self.inner.log_group.shared_index
+    }
+
+    /// Returns whether one point lookup finds any extent, whatever its disk.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_index_converted(&self) -> bool {
+        self.index().locations.is_converted()
+    }
+
+    /// Converts the next `rows` rows of the index. Older releases cannot read the index after the
+    /// first call. Only one task may call this method.
+    ///
+    /// # Errors
+    /// Returns an error if the metadata store fails or lacks free space.
+    #[doc(hidden)]
+    pub async fn convert_index(&self, rows: usize) -> Result<(), StoreError> {
+        self.inner.metadata_headroom.check(WriteSource::Repair)?;
+        self.blocking(move |disks| disks.index().convert_page(rows)).await
     }
 
     /// Sets the age at which compaction overwrites dead chunks with zeros. Zero disables that.
@@ -335,7 +344,7 @@ impl Disks {
     /// # Errors
     /// This method does not fail.
     pub fn space(&self) -> Result<DiskSpace, StoreError> {
-        if let DiskTopology::Single(log) = &self.inner.topology {
+        if let Some(log) = &self.inner.only_log {
             return Ok(log.inner.headroom.space());
         }
         Ok(combined_space(self.writable_logs()))
@@ -352,9 +361,9 @@ impl Disks {
 
     /// Returns the logs of the online disks.
     fn online_logs(&self) -> Vec<SegmentLog> {
-        match &self.inner.topology {
-            DiskTopology::Single(log) => vec![log.clone()],
-            DiskTopology::Multiple(_) => {
+        match &self.inner.only_log {
+            Some(log) => vec![log.clone()],
+            None => {
                 self.inner.slots.read().iter().filter_map(Slot::online_log).cloned().collect()
             }
         }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::slot::Slot;
-use super::{DiskTopology, Disks};
+use super::Disks;
+use super::roster::Role;
 use crate::error::StoreError;
 use crate::meta::{Batch, Family};
 use crate::segment::index::extent_key;
-use crate::segment::inventory::{incomplete_rows, list_stored_extents};
-use crate::segment::shared_index::SharedIndex;
+use crate::segment::inventory::{incomplete_rows, list_stored_extents, list_unregistered};
+use crate::segment::locations::{Location, MOVES_FOLLOWED_MAX, too_many_moves_error};
 use crate::segment::{
     CachedExtent, CheckedChunk, FragmentKey, SealedExtent, SegmentLog, StoredExtent,
     UnregisteredExtent, VerifiedExtent,
@@ -19,8 +20,8 @@ use crate::segment::{
 use quorate_base::env::timeline::{self, Resource};
 use quorate_base::types::{DiskId, ExtentId};
 
-/// Maximum number of times that a read follows an extent to another disk.
-const MOVES_FOLLOWED_MAX: u32 = 8;
+/// Maximum number of concurrent lookups on blocking threads.
+pub(super) const CONCURRENT_LOOKUPS_MAX: usize = 128;
 
 /// Maximum number of concurrent reads per disk. Each read occupies a thread for as long as its disk
 /// hangs.
@@ -35,30 +36,58 @@ impl Disks {
     /// # Errors
     /// Returns [`StoreError::Damaged`] if the extent's seal is unreadable or its disk is offline.
     pub fn find(&self, extent: ExtentId, fragment: u8) -> Result<Option<SealedExtent>, StoreError> {
-        let key = FragmentKey { extent, fragment };
-        match &self.inner.topology {
-            DiskTopology::Single(log) => log.find(extent, fragment),
-            DiskTopology::Multiple(shared_index) => with_current_disk(shared_index, key, |disk| {
-                self.online_log(disk)?.find(extent, fragment)
-            }),
-        }
+let key = FragmentKey { extent, fragment };
+        let Some(location) = self.index().locations.find(key)? else { return Ok(None) };
+        self.serving_log(location.disk)?.inner.reader.describe(key, &location.row)
+    }
+
+    /// Returns the key in `Family::Chunks` that [`Disks::find`] and [`Disks::forget`] read, so that
+    /// async code can load the row first.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn location_key(&self, extent: ExtentId, fragment: u8) -> Vec<u8> {
+        self.index().locations.fixed_key(FragmentKey { extent, fragment })
     }
 
     /// Returns whether an extent is stored on an offline disk.
     #[must_use]
     pub fn is_out(&self, extent: ExtentId, fragment: u8) -> bool {
-        let DiskTopology::Multiple(shared_index) = &self.inner.topology else { return false };
-        let disk = shared_index.find_disk(FragmentKey { extent, fragment });
-        disk.ok().flatten().is_some_and(|disk| self.online_log(disk).is_err())
+        let is_offline = |slot: &Slot| slot.entry.role != Role::Retired && slot.online_log().is_none();
+        if !self.are_several() || !self.inner.slots.read().iter().any(is_offline) {
+            return false;
+        }
+        let location = self.index().locations.find(FragmentKey { extent, fragment });
+        location.ok().flatten().is_some_and(|location| self.online_log(location.disk).is_err())
     }
 
     /// Returns a page cache reader for an extent, which async code may use directly.
     ///
-    /// Returns `None` while many reads are waiting for the disk, and on a node with several disks.
+    /// Returns `None` if the extent's row is not cached, and while many reads wait for its disk.
     #[must_use]
     pub fn in_memory(&self, extent: ExtentId, fragment: u8) -> Option<CachedExtent> {
-        let DiskTopology::Single(log) = &self.inner.topology else { return None };
-        log.inner.reader.cached_extent(FragmentKey { extent, fragment })
+        self.cached_extent(&self.index().locations.find_cached(FragmentKey { extent, fragment })??)
+    }
+
+    fn cached_extent(&self, location: &Location) -> Option<CachedExtent> {
+        self.serving_log(location.disk).ok()?.inner.reader.cached_extent(location.key, &location.row)
+    }
+
+    /// Returns the location of an extent, and moves to a blocking thread if its row is not cached.
+    async fn locate(&self, key: FragmentKey) -> Result<Option<Location>, StoreError> {
+        if !self.is_index_converted() {
+            // A seek has no cached form, and a handoff for every read would cost more than it saves.
+            return self.index().locations.find(key);
+        }
+        if let Some(location) = self.index().locations.find_cached(key) {
+            return Ok(location);
+        }
+        let wait = timeline::wait(Resource::MetadataRead);
+        let permit = Arc::clone(&self.inner.lookups).acquire_owned().await;
+        self.blocking(move |disks| {
+            let _held = (permit, wait);
+            disks.index().locations.find(key)
+        })
+        .await
     }
 
     /// Reads the first chunks of a range, like [`SegmentLog::read_many`]. If the first chunk is [in
@@ -89,39 +118,41 @@ impl Disks {
         chunks: Range<u32>,
         begin: impl FnOnce(DiskId) -> G,
     ) -> Result<Option<Vec<Result<CheckedChunk, StoreError>>>, StoreError> {
+let Some(location) = self.locate(FragmentKey { extent, fragment }).await? else { return Ok(None) };
         let first = |it: CachedExtent| it.chunk(chunks.clone().next()?);
-        if let Some(chunk) = self.in_memory(extent, fragment).and_then(first) {
+        if let Some(chunk) = self.cached_extent(&location).and_then(first) {
             return Ok(Some(vec![Ok(chunk)]));
         }
-
-        let key = FragmentKey { extent, fragment };
-        let read = move |disks: &Self, disk| {
-            let log = disks.with_slot(disk, |slot| slot.log.clone()).flatten();
-            let reader = Arc::clone(&log.ok_or_else(|| disks.offline_error(disk))?.inner.reader);
-            let Some(runs) = reader.runs(key)? else { return Ok(None) };
-            let read = reader.read_many(key, &runs, chunks.clone());
-            let was_moved = read.is_empty() && reader.runs(key)?.is_none();
-            Ok((!was_moved).then_some(read))
-        };
-        let disk = match &self.inner.topology {
-            DiskTopology::Single(log) => Some(log.disk()),
-            DiskTopology::Multiple(shared_index) => shared_index.find_disk(key)?,
-        };
-        let Some(disk) = disk else { return Ok(None) };
-        let wait = timeline::wait(Resource::DiskRead(disk));
-        let permit = self.acquire_read_permit(disk).await?;
-        let guard = begin(disk);
+        let wait = timeline::wait(Resource::DiskRead(location.disk));
+        let permit = self.acquire_read_permit(location.disk).await?;
+        let guard = begin(location.disk);
         let work = move |disks: &Self| {
             let _held = (permit, wait);
-            let chunks = match &disks.inner.topology {
-                DiskTopology::Single(_) => read(disks, disk),
-                DiskTopology::Multiple(index) => {
-                    with_current_disk(index, key, |disk| read(disks, disk))
-                }
-            };
-            chunks.map(|chunks| (chunks, guard))
+            disks.read_from(location, chunks).map(|chunks| (chunks, guard))
         };
         Ok(self.blocking(work).await?.0)
+    }
+
+    /// Reads chunks from `location`, or from the disk to which the extent has moved since. Blocks the
+    /// calling thread.
+    fn read_from(&self, mut location: Location, chunks: Range<u32>) -> Result<Option<Vec<Result<CheckedChunk, StoreError>>>, StoreError> {
+        for _ in 0..MOVES_FOLLOWED_MAX {
+            let Location { key, disk, row, .. } = location;
+            let log = self.with_slot(disk, |slot| slot.log.clone()).flatten();
+            let read = log.ok_or_else(|| self.offline_error(disk)).and_then(|log| {
+                let reader = &log.inner.reader;
+                Ok(reader.read_many(key, &reader.decode(key, &row)?, chunks.clone()))
+            });
+            if read.as_ref().is_ok_and(|read| !read.is_empty()) {
+                return read.map(Some);
+            }
+            location = match self.index().locations.find(key)? {
+                None => return Ok(None),
+                Some(current) if current.disk == disk && current.row == row => return read.map(Some),
+                Some(current) => current,
+            };
+        }
+        Err(too_many_moves_error(location.key))
     }
 
     /// Acquires a read permit for `disk`. If the disk is offline and has no free permit, fails
@@ -146,15 +177,11 @@ impl Disks {
         extent: ExtentId,
         fragment: u8,
     ) -> Result<Option<VerifiedExtent>, StoreError> {
-        let shared_index = match &self.inner.topology {
-            DiskTopology::Single(log) => return log.verify(extent, fragment).await,
-            DiskTopology::Multiple(shared_index) => shared_index,
-        };
         let key = FragmentKey { extent, fragment };
         for _ in 0..MOVES_FOLLOWED_MAX {
-            let Some(disk) = shared_index.find_disk(key)? else { return Ok(None) };
-            let verified = self.online_log(disk)?.verify(extent, fragment).await?;
-            if verified.is_some() || shared_index.find_disk(key)? == Some(disk) {
+            let Some(Location { disk, .. }) = self.locate(key).await? else { return Ok(None) };
+let verified = self.serving_log(disk)?.verify(extent, fragment).await?;
+if verified.is_some() || self.locate(key).await?.is_some_and(|it| it.disk == disk) {
                 return Ok(verified);
             }
         }
@@ -171,13 +198,7 @@ impl Disks {
         after: Option<(ExtentId, u8)>,
         max: usize,
     ) -> Result<Vec<StoredExtent>, StoreError> {
-        match &self.inner.topology {
-            DiskTopology::Single(log) => log.held(after, max).await,
-            DiskTopology::Multiple(_) => {
-                self.blocking(move |disks| list_stored_extents(disks.meta(), None, after, max))
-                    .await
-            }
-        }
+self.blocking(move |disks| list_stored_extents(disks.meta(), None, after, max)).await
     }
 
     /// Returns up to `max` sealed extents that are waiting to be [registered](Self::registered),
@@ -186,19 +207,15 @@ impl Disks {
     /// # Errors
     /// Returns an error if the metadata store cannot be read.
     pub async fn fresh(&self, max: usize) -> Result<Vec<UnregisteredExtent>, StoreError> {
-        if let DiskTopology::Single(log) = &self.inner.topology {
-            return log.fresh(max).await;
-        }
-        self.blocking(move |disks| {
-            let mut fresh = Vec::new();
-            for key in disks.inner.log_group.unregistered.next_batch(disks.meta(), max)? {
-                let FragmentKey { extent, fragment } = key;
-                let record = disks.meta().get(Family::Extents, &extent_key(key))?;
-                fresh.extend(record.map(|record| UnregisteredExtent { extent, fragment, record }));
-            }
-            Ok(fresh)
-        })
-        .await
+self.blocking(move |disks| list_unregistered(&disks.inner.log_group, max)).await
+    }
+
+    /// Estimates the number of unregistered extents. An extent counts until [`Disks::fresh`] has seen
+    /// that it is registered.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unregistered_count(&self) -> usize {
+        self.inner.log_group.unregistered.count()
     }
 
     /// Behaves like [`SegmentLog::incomplete`] for all disks.
@@ -221,6 +238,12 @@ impl Disks {
         self.inner.log_group.unregistered.signal()
     }
 
+    /// Returns the log of an online disk, or of the node's only disk even if that log has stopped.
+    fn serving_log(&self, disk: DiskId) -> Result<SegmentLog, StoreError> {
+        let only_log = self.inner.only_log.clone().filter(|log| log.disk() == disk);
+        only_log.map_or_else(|| self.online_log(disk), Ok)
+    }
+
     pub(super) fn online_log(&self, disk: DiskId) -> Result<SegmentLog, StoreError> {
         let log = self.with_slot(disk, |slot: &Slot| slot.online_log().cloned());
         log.flatten().ok_or_else(|| self.offline_error(disk))
@@ -238,26 +261,4 @@ impl Disks {
         let path = directory.unwrap_or_else(|| format!("disk {disk}")).into();
         StoreError::Damaged { path, reason: "the disk is offline".to_owned() }
     }
-}
-
-/// Calls `query` with the disk that stores an extent, and retries if the extent has moved to
-/// another disk in the meantime.
-fn with_current_disk<T>(
-    shared_index: &SharedIndex,
-    key: FragmentKey,
-    query: impl Fn(DiskId) -> Result<Option<T>, StoreError>,
-) -> Result<Option<T>, StoreError> {
-    for _ in 0..MOVES_FOLLOWED_MAX {
-        let Some(disk) = shared_index.find_disk(key)? else { return Ok(None) };
-        let result = query(disk);
-        if matches!(result, Ok(Some(_))) || shared_index.find_disk(key)? == Some(disk) {
-            return result;
-        }
-    }
-    Err(too_many_moves_error(key))
-}
-
-fn too_many_moves_error(key: FragmentKey) -> StoreError {
-    let reason = "the extent was moved between disks too many times during the read".to_owned();
-    StoreError::Damaged { path: format!("extent {}", key.extent).into(), reason }
 }

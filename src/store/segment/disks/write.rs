@@ -7,8 +7,7 @@
 use bytes::Bytes;
 use futures_util::future::select;
 
-use super::roster::Role;
-use super::{DiskTopology, Disks};
+use super::Disks;
 use crate::error::StoreError;
 use crate::meta::Batch;
 use crate::segment::{FragmentKey, SegmentLog, rejection_error, saturating_u64};
@@ -115,7 +114,7 @@ impl Disks {
         self.inner.limit.check(self.source)?;
         let bytes = chunks.iter().map(|(_, payload)| saturating_u64(payload.len())).sum();
         self.inner.limit.add(bytes);
-        if let DiskTopology::Single(log) = &self.inner.topology {
+        if let Some(log) = &self.inner.only_log {
             return log.with_source(self.source).put_whole(extent, fragment, chunks, record).await;
         }
         let first = self.choose_measured_log(extent, bytes).await?;
@@ -145,20 +144,8 @@ impl Disks {
 
     /// Adds the local deletion of a sealed extent to `batch`, like [`SegmentLog::forget`].
     pub fn forget(&self, extent: ExtentId, fragment: u8, batch: &mut Batch) {
-        let shared_index = match &self.inner.topology {
-            DiskTopology::Single(log) => return log.forget(extent, fragment, batch),
-            DiskTopology::Multiple(shared_index) => shared_index,
-        };
         self.note_deleted(FragmentKey { extent, fragment }, batch);
-        // Delete the extent from every disk, because it may move before the batch is written.
-        let slots = self.inner.slots.read();
-        let in_use = slots.iter().filter(|slot| slot.entry.role != Role::Retired);
-        let disks: Vec<DiskId> = in_use.map(|slot| slot.id).collect();
-        // An eviction reads rows, so it must not hold the lock.
-        drop(slots);
-        for disk in disks {
-            shared_index.evict(FragmentKey { extent, fragment }, disk, batch);
-        }
+self.index().delete(FragmentKey { extent, fragment }, batch);
     }
 
     /// Behaves like [`SegmentLog::forget_unsealed`] for all disks.
@@ -170,11 +157,7 @@ impl Disks {
         extent: ExtentId,
         fragment: u8,
     ) -> Result<bool, StoreError> {
-        let shared_index = match &self.inner.topology {
-            DiskTopology::Single(log) => return log.forget_unsealed(extent, fragment).await,
-            DiskTopology::Multiple(shared_index) => shared_index.clone(),
-        };
-        self.blocking(move |_| shared_index.delete_unsealed(FragmentKey { extent, fragment })).await
+self.blocking(move |disks| disks.index().delete_unsealed(FragmentKey { extent, fragment })).await
     }
 
     /// Selects a log for up to `bytes` of `extent`, ignoring the disk `excluded`. If all disks are
@@ -185,7 +168,7 @@ impl Disks {
         bytes: u64,
         excluded: Option<DiskId>,
     ) -> Result<SegmentLog, StoreError> {
-        if let DiskTopology::Single(log) = &self.inner.topology {
+        if let Some(log) = &self.inner.only_log {
             return Ok(log.with_source(self.source));
         }
         let mut logs = self.writable_logs();
