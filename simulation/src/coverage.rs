@@ -23,7 +23,7 @@ pub const POINTS: &[&str] = &[
     "data stored in a new class, record not updated",
     "extent fetched but row not yet refreshed",
     "extent freed, queue entry not removed",
-    "extent row written but extent not yet marked as registered",
+    "row of a sealed extent written",
     "fence raised, partition not verified yet",
     "hints delivered, not deleted yet",
     "layout decided but not distributed",

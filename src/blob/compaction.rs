@@ -2,7 +2,9 @@
 //!
 //! # Failure handling
 //! - *The disk is busy, or client requests are waiting.* Steps are small, and the pause between
-//!   them grows with the backlog.
+//!   them grows with client latency.
+//! - *Data dies faster than it is copied.* The limit on the copy rate ends, and the pacer then slows
+//!   the writers (`compaction_trend.rs`).
 //! - *A disk is slow or hangs.* Each disk has its own task, so the other disks continue.
 //! - *The disk is nearly full.* The threshold of dead bytes for compacting a segment is lowered.
 //! - *Segments stay less than half dead.* The threshold is also lowered once a node is quiet, or
@@ -16,21 +18,29 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use quorate_base::env::{Monotonic, NextStep, Step, TaskHandle, Worker, blocking, log};
+use quorate_base::env::{Backlog, Monotonic, NextStep, Step, TaskHandle, Worker, blocking, log};
 use quorate_base::types::DiskId;
 use quorate_store::{
     CompactionLimits, CompactionStep, DiskSpace, SETTLED_DEAD_PERCENT, SegmentLog, StoreError,
 };
 
+use super::compaction_trend::{DiskTrend, combined_report};
 use super::context::BlobContext;
 use super::registrar::ExtentRegistrar;
 
 /// Polling interval while no segment needs compaction.
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Maximum copy rate of each disk, in bytes per second.
+/// Polling interval while segments are dying quickly.
+const DYING_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The percentage of dead bytes at which a segment is compacted during that time.
+const DYING_DEAD_PERCENT: u8 = 98;
+
+/// Maximum copy rate of a disk whose compaction keeps up, in bytes per second.
 const BYTES_PER_SECOND: u64 = 64 << 20;
 
 /// Disk usage in percent at which compaction switches to `SETTLED_DEAD_PERCENT`.
@@ -68,12 +78,13 @@ struct DiskCompactor {
     registrar: ExtentRegistrar,
     /// Whether the node's live bytes have not changed for `QUIET_PERIOD`.
     is_quiet: AtomicBool,
+    trends: Mutex<BTreeMap<DiskId, DiskTrend>>,
 }
 
 impl Compactor {
     pub(super) fn new(context: &Arc<BlobContext>, registrar: &ExtentRegistrar) -> Self {
         let (context, registrar) = (Arc::clone(context), registrar.clone());
-        let shared = DiskCompactor { context, registrar, is_quiet: AtomicBool::new(false) };
+        let shared = DiskCompactor { context, registrar, is_quiet: AtomicBool::new(false), trends: Mutex::default() };
         Self { shared: Arc::new(shared), live: None, runs: BTreeMap::new() }
     }
 
@@ -107,6 +118,8 @@ impl Compactor {
         self.live = self.live.filter(|(bytes, _)| *bytes == live).or(Some((live, now)));
         let is_quiet = self.live.is_some_and(|(_, since)| now.since(since) >= QUIET_PERIOD);
         self.shared.is_quiet.store(is_quiet, Ordering::Relaxed);
+self.shared.trends.lock().retain(|disk, _| logs.iter().any(|log| log.disk() == *disk));
+self.shared.report_backlog();
         for disk in logs.iter().map(SegmentLog::disk) {
             self.runs.entry(disk).or_insert_with(|| self.shared.start(disk));
         }
@@ -137,28 +150,44 @@ impl DiskCompactor {
         }
     }
 
+    fn report_backlog(&self) {
+        let report = combined_report(self.trends.lock().values(), self.context.clock().monotonic());
+        self.context.coordinator.replica().pacer().report(Backlog::Compaction, report);
+    }
+
     /// Runs one compaction step and returns the pause before the next step, unless the disk is idle.
     async fn compact_once(&self, log: &SegmentLog) -> Result<Option<Duration>, StoreError> {
         let mut limits = CompactionLimits::default();
-        let used = used_percent(log.space().await?);
+let (backlog, started) = (log.compaction_backlog().await?, self.context.clock().monotonic());
+let outlook = self.trends.lock().entry(log.disk()).or_default().observe(&backlog, started);
+self.report_backlog();
+let used = used_percent(backlog.space);
         if used >= LOW_SPACE_PERCENT
             || self.is_quiet.load(Ordering::Relaxed)
             || (used >= URGENT_PERCENT && self.context.segments.is_reclaim_urgent())
         {
             limits.dead_percent_min = SETTLED_DEAD_PERCENT;
-        }
+        } else if outlook.is_dying {
+limits.dead_percent_min = DYING_DEAD_PERCENT;
+}
         let (now, zero_after) = (self.context.clock().wall(), self.context.segments.zero_after());
         let report = log.compact_by_age(limits, now, zero_after).await?;
         for (extent, _) in &report.damaged {
             self.registrar.report_corrupt(*extent);
         }
         match report.step {
-            CompactionStep::Idle | CompactionStep::Kept => Ok(None),
+            CompactionStep::Idle | CompactionStep::Kept => Ok(outlook.is_dying.then_some(DYING_INTERVAL)),
             CompactionStep::Copied | CompactionStep::Removed => {
                 if !report.segments.is_empty() {
                     log::info!(?report, "compacted segments");
                 }
-                let pause = self.context.pause_after(report.copied_bytes, BYTES_PER_SECOND);
+let ended = self.context.clock().monotonic();
+self.trends.lock().entry(log.disk()).or_default().note_progress(ended);
+let mut pause = self.context.coordinator.replica().pacer().pause_for(Backlog::Compaction);
+if !outlook.is_falling_behind {
+let millis = report.copied_bytes.saturating_mul(1000) / BYTES_PER_SECOND;
+pause += Duration::from_millis(millis);
+}
                 Ok(Some(pause.max(PAUSE_MIN)))
             }
         }

@@ -186,21 +186,21 @@ impl BlobContext {
     }
 
     /// Returns the record with which the extent was sealed on this node, if any.
-    pub(super) fn sealed_record(
+    pub(super) async fn sealed_record(
         &self,
         extent: ExtentId,
     ) -> Result<Option<ExtentRecord>, ReplicationError> {
         let rows = self.coordinator.replica().rows();
-        let record = rows.get(Family::Extents, &record_key(extent))?;
+        let record = rows.fetch(Family::Extents, &record_key(extent).into()).await?;
         Ok(record.map(|record| decode_format(&record)).transpose()?)
     }
 
     /// Returns the record and coding parameters of this node's fragment of an erasure-coded extent.
-    pub(super) fn local_fragment_record(
+    pub(super) async fn local_fragment_record(
         &self,
         extent: ExtentId,
     ) -> Option<(ExtentRecord, ErasureCoding)> {
-        let record = self.sealed_record(extent).ok()??;
+        let record = self.sealed_record(extent).await.ok()??;
         let coded = record.coded.clone()?;
         Some((record, coded))
     }

@@ -1,4 +1,5 @@
-//! Disk recovery for nodes with several disks. It drains a disk that is offline or retiring.
+//! Disk recovery for nodes with several disks. It drains a disk that is offline or retiring, and
+//! converts the chunk index once the upgrade can no longer be rolled back.
 //!
 //! # Failure handling
 //! - *A disk is offline.* The rows of all its extents are flagged as missing. The flag queues each
@@ -18,9 +19,10 @@ use futures_util::future::join_all;
 use prometheus::IntCounter;
 
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, log, metrics, probe};
 use quorate_base::types::ExtentId;
+use quorate_cluster::membership::facts::SUSTAINED_LOAD_REVISION;
 use quorate_cluster::tables::ReplicationError;
 use quorate_store::{DrainingDisk, Family, StoreError, StoredExtent};
 
@@ -53,6 +55,10 @@ pub(super) const MOVE_BATCH_BYTES: u64 = 32 << 20;
 
 /// Maximum move rate, in bytes per second.
 const BYTES_PER_SECOND: u64 = 256 << 20;
+
+/// Number of index rows that one step converts, and the minimum pause after that step.
+const CONVERSION_ROWS: usize = 1024;
+const CONVERSION_PAUSE: Duration = Duration::from_millis(50);
 
 /// The progress of draining one disk.
 #[derive(Default)]
@@ -120,7 +126,19 @@ impl DiskRecovery {
                 }
             }
         }
+        if self.is_conversion_due() {
+            match self.context.segments.convert_index(CONVERSION_ROWS).await {
+                Ok(()) => pause = pause.min(CONVERSION_PAUSE + self.context.pause_after(0, 1)),
+                Err(error) => outcome = Err(error.into()),
+            }
+        }
         NextStep::after(pause).with_error_of(&outcome)
+    }
+
+    fn is_conversion_due(&self) -> bool {
+        let older = || self.context.coordinator.member_below(SUSTAINED_LOAD_REVISION);
+        !self.context.segments.is_index_converted()
+            && (matches!(older(), Ok(None)) || has_bug("index-converted-before-upgrade"))
     }
 
     /// Processes the next extents of a disk, or ends the pass. Returns the pause before the next
@@ -188,7 +206,7 @@ impl DiskRecovery {
         extent: ExtentId,
         source: Source,
     ) -> Result<u64, ReplicationError> {
-        let Some(record) = self.context.sealed_record(extent)? else {
+        let Some(record) = self.context.sealed_record(extent).await? else {
             // This is the remnant of an upload that a crash interrupted. If the extent has a live
             // row, that row is already flagged as missing.
             self.context.segments.forget_unsealed(extent, LOCAL_SLOT).await?;

@@ -29,10 +29,10 @@ use quorate_base::ring::Partition;
 use quorate_base::types::ExtentId;
 use quorate_cluster::tables::{Change, DataPresence, ReplicationError, RowKey, TableId, WriteHook};
 use quorate_store::{
-    Batch, Disks, Durability, Family, KeyRange, MetaStore, Rows, StoreError, Visit,
+    Batch, Disks, Durability, Family, KeyRange, MetaStore, Rows, SealedExtent, StoreError, Visit,
 };
 
-use super::extent::{LOCAL_SLOT, extent_of};
+use super::extent::{ExtentRecord, LOCAL_SLOT, extent_of};
 use super::extent_row::{ExtentRow, ExtentState};
 use super::stranded::StrandedSet;
 
@@ -148,8 +148,8 @@ impl ExtentWriteHook {
 
     /// Returns the reason why the extent must be fetched, or `None` if it is believed to be present
     /// and intact.
-    fn fetch_reason(&self, extent: ExtentId) -> Result<Option<FetchReason>, StoreError> {
-        match self.segments.find(extent, LOCAL_SLOT) {
+    fn fetch_reason(&self, extent: ExtentId, found: Result<Option<SealedExtent>, StoreError>) -> Result<Option<FetchReason>, StoreError> {
+        match found {
             Ok(Some(_)) if self.is_suspect(extent) => Ok(Some(FetchReason::Damaged)),
             Ok(Some(_)) => Ok(None),
             Ok(None) => Ok(Some(FetchReason::Missing)),
@@ -194,11 +194,21 @@ impl WriteHook for ExtentWriteHook {
         let row = decode_format::<ExtentRow>(change.after)?;
         let key = change.row.stored(change.partition);
         if row.state == ExtentState::Gone {
-            self.delete_local_extent(extent, batch);
+            // Merging a second tombstone frees nothing, but a refresh may follow a late seal.
+            if !change.before.is_some_and(|before| before != change.after && is_gone(before)) {
+                self.delete_local_extent(extent, batch);
+            }
             self.dequeue(extent, key, batch);
             return Ok(DataPresence::All);
         }
-        let Some(reason) = self.fetch_reason(extent)? else {
+        let found = self.segments.find(extent, LOCAL_SLOT);
+        // The first row completes the registration, unless the registrar must also write a hint.
+        if let (None, Ok(Some(sealed))) = (change.before, &found)
+            && decode_format::<ExtentRecord>(&sealed.record).is_ok_and(|it| it.hinted_for.is_none())
+        {
+            self.segments.registered(extent, LOCAL_SLOT, batch);
+        }
+        let Some(reason) = self.fetch_reason(extent, found)? else {
             self.dequeue(extent, key, batch);
             return Ok(DataPresence::All);
         };
@@ -212,12 +222,27 @@ impl WriteHook for ExtentWriteHook {
         Ok(DataPresence::Missing)
     }
 
-    fn discard(&self, row: &RowKey, _record: &[u8], batch: &mut Batch) {
-        // If a fetch is still queued, the fetcher removes it when it finds no row.
-        if let Some(extent) = extent_of(row) {
+    fn rows_to_prefetch(&self, row: &RowKey, stored_key: &Bytes, incoming: Option<&[u8]>) -> Vec<(Family, Bytes)> {
+        let Some(extent) = extent_of(row) else { return Vec::new() };
+        let location = (Family::Chunks, self.segments.location_key(extent, LOCAL_SLOT).into());
+        let fetch = (Family::Fetches, stored_key.clone());
+        match incoming.is_some_and(is_gone) {
+            true => vec![location, fetch],
+            false => vec![location, fetch, (Family::Extents, record_key(extent).into())],
+        }
+    }
+
+    fn discard(&self, row: &RowKey, record: &[u8], batch: &mut Batch) {
+        // A tombstone has already deleted the bytes, and the registrar handles any later seal. If a
+        // fetch is still queued, the fetcher removes it when it finds no row.
+        if let Some(extent) = extent_of(row).filter(|_| !is_gone(record)) {
             self.delete_local_extent(extent, batch);
         }
     }
+}
+
+fn is_gone(record: &[u8]) -> bool {
+    decode_format::<ExtentRow>(record).is_ok_and(|row| row.state == ExtentState::Gone)
 }
 
 /// Returns the extents that were suspect before the restart, and deletes the keys of repaired ones.

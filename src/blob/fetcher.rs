@@ -501,7 +501,7 @@ impl ExtentFetcher {
         };
         let row = decode_format::<ExtentRow>(&record)?;
         let is_live = row.state == ExtentState::Live;
-        let length = self.rebuilder.local_length(entry.extent, &row);
+        let length = self.rebuilder.local_length(entry.extent, &row).await;
         let mut bytes = row.length;
         if is_live && self.verify_local(entry.extent, length).await? == DataPresence::Missing {
             // Anti-entropy can deliver the row while the PUT is still sending the bytes.
@@ -527,7 +527,7 @@ impl ExtentFetcher {
             FETCHED.inc();
             probe::sometimes("an extent is fetched");
             probe::crash_point("extent fetched but row not yet refreshed");
-            FETCHED_BYTES.inc_by(self.rebuilder.local_length(entry.extent, &row));
+            FETCHED_BYTES.inc_by(self.rebuilder.local_length(entry.extent, &row).await);
         }
         self.context.hook.clear_suspect(entry.extent);
         replica.refresh(&entry.row, entry.partition).await?;

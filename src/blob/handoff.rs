@@ -145,7 +145,7 @@ impl<'a> ExtentHandoff<'a> {
     /// every replica to have a fragment. If the writer crashed before enough fragments were sealed,
     /// the missing fragments can never be rebuilt.
     async fn is_fragment_redundant(&self, extent: ExtentId, code: Code) -> Result<bool, String> {
-        let local = self.context.sealed_record(extent).map_err(|error| error.to_string())?;
+        let local = self.context.sealed_record(extent).await.map_err(|error| error.to_string())?;
         let Some(local) = local else { return Ok(true) };
         let plan = self
             .context

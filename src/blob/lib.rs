@@ -42,6 +42,7 @@
 mod availability;
 mod cached_read;
 mod compaction;
+mod compaction_trend;
 mod compat;
 mod context;
 mod disk_latency;

@@ -36,7 +36,7 @@ pub(super) async fn query_fragment(
     rival: Option<FragmentClaim>,
 ) -> Result<Option<u8>, String> {
     if node == context.local_node() {
-        return Ok(context.local_fragment_record(extent).map(|(record, _)| record.fragment));
+        return Ok(context.local_fragment_record(extent).await.map(|(record, _)| record.fragment));
     }
     let request = encode_message(&BlobRequest::Which { extent, rival });
     let request = Message::from(request.map_err(|error| error.to_string())?);

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use quorate_base::codec::{decode_format, decode_message, encode_message};
+use quorate_base::codec::{decode_format, decode_format, decode_message, encode_message};
 use quorate_base::env::deadline_in;
 use quorate_base::ring::{Layout, Reassignment};
 use quorate_base::types::{ExtentId, NodeId};
@@ -26,7 +26,7 @@ use quorate_store::has_unflagged_missing_extents;
 use super::availability::{Availability, ExtentHealth, LocalState};
 use super::context::{BlobContext, FetchFailure};
 use super::error::BlobError;
-use super::extent::{ExtentRef, LOCAL_SLOT, ObjectName};
+use super::extent::{ExtentRecord, ExtentRef, LOCAL_SLOT, ObjectName};
 use super::extent_row::ExtentRow;
 use super::fetch_queue::read_queue_page;
 use super::peer_query::{node_has_extent, query_fragment};
@@ -346,13 +346,12 @@ impl ExtentProber {
     }
 
     fn local_state(&self, extent: ExtentId) -> LocalState {
-        match self.context.segments.find(extent, LOCAL_SLOT) {
-            Ok(Some(_)) => {}
+        let sealed = match self.context.segments.find(extent, LOCAL_SLOT) {
+            Ok(Some(sealed)) => sealed,
             Ok(None) => return LocalState::Absent,
             Err(_) => return LocalState::Unknown,
-        }
-        let fragment =
-            self.context.local_fragment_record(extent).map_or(0, |(record, _)| record.fragment);
+};
+let fragment = decode_format::<ExtentRecord>(&sealed.record).map_or(0, |it| it.fragment);
         if !self.context.hook.is_suspect(extent) {
             return LocalState::Intact(fragment);
         }

@@ -3,7 +3,8 @@
 //!
 //! A seal (an extent's commit record in the segment log) makes the bytes durable and acknowledges
 //! the write. The replicated row records that the extent *should* exist. Each replica derives that
-//! row from its own seal, so registration needs no messages.
+//! row from its own seal, so registration needs no messages. The batch that creates the row also
+//! marks the extent as registered (`fetch_queue.rs`).
 //!
 //! # Failure handling
 //! - *The node crashes between the seal and the row.* Each unregistered extent has a row in
@@ -31,7 +32,7 @@ use parking_lot::Mutex;
 
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::{NextStep, Step, Worker, log, metrics, probe};
+use quorate_base::env::{Backlog, BacklogReport, Monotonic, NextStep, Step, Worker, log, metrics, probe};
 use quorate_base::ring::Partition;
 use quorate_base::types::{ExtentId, NodeId};
 use quorate_cluster::tables::{
@@ -42,6 +43,7 @@ use quorate_store::{Batch, Family, StoreError, UnregisteredExtent};
 use super::context::BlobContext;
 use super::extent::{ExtentRecord, LOCAL_SLOT, extent_of, extent_row};
 use super::extent_row::{ExtentRow, ExtentState};
+use super::fetch_queue::record_key;
 use super::handoff::ExtentHandoff;
 
 static REGISTERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
@@ -59,7 +61,10 @@ static CORRUPT: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLoc
 });
 
 /// Number of extents registered concurrently, so that they share commits.
-const BATCH_SIZE: usize = 64;
+const BATCH_SIZE: usize = 512;
+
+/// The time without catching up after which the backlog is late.
+const TOLERATED_AGE: Duration = Duration::from_secs(5);
 
 /// Delay that lets more extents accumulate, so that their rows share a commit.
 const BATCH_DELAY: Duration = Duration::from_millis(200);
@@ -88,12 +93,16 @@ struct RegistrarState {
     purged: Mutex<BTreeMap<ExtentId, ExtentRecord>>,
     /// Extents whose rows are being checked.
     row_checks: Mutex<BTreeSet<ExtentId>>,
+    /// The time since which the registrar has not caught up.
+    behind_since: Mutex<Option<Monotonic>>,
 }
 
 /// The outcome of registering one extent.
 enum Registration {
-    /// The extent has a row, or its bytes were deleted.
+    /// The extent is marked as registered, or its bytes were deleted.
     Done,
+    /// The extent has a row, and must still be marked as registered.
+    Unmarked,
     /// The extent's row was purged.
     RowPurged,
 }
@@ -123,12 +132,15 @@ impl ExtentRegistrar {
     }
 
     async fn register_local_extents(&self) -> NextStep {
-        let registered = self.register_pending().await;
-        if let Err(error) = &registered {
-            log::debug!(%error, "extent registration failed; will retry");
-            return NextStep::after(RETRY_DELAY).with_error_of(&registered);
+        let registered = self.register_pages(BATCH_SIZE).await;
+        match &registered {
+            Ok(0) => self.when_sealed(),
+            Ok(_) => NextStep::after(BATCH_DELAY),
+            Err(error) => {
+                log::debug!(%error, "extent registration failed; will retry");
+                NextStep::after(RETRY_DELAY).with_error_of(&registered)
+            }
         }
-        self.when_sealed()
     }
 
     /// Registers all unregistered extents. A failure for one extent does not stop the others.
@@ -136,8 +148,12 @@ impl ExtentRegistrar {
     /// # Errors
     /// Returns the first registration error. The failed extents are retried later.
     pub async fn register_pending(&self) -> Result<(), ReplicationError> {
-        let mut failed = BTreeSet::new();
-        let mut first_error = None;
+        self.register_pages(1).await.map(drop)
+    }
+
+    /// Registers extents until a page has fewer than `page_min`, and returns the size of that page.
+    async fn register_pages(&self, page_min: usize) -> Result<usize, ReplicationError> {
+        let (mut failed, mut first_error) = (BTreeSet::new(), None);
         loop {
             let skipped = self.state.purged.lock().len() + failed.len();
             let mut fresh = self.context.segments.fresh(BATCH_SIZE + skipped).await?;
@@ -147,18 +163,47 @@ impl ExtentRegistrar {
                     !purged.contains_key(&fresh.extent) && !failed.contains(&fresh.extent)
                 });
             }
-            if fresh.is_empty() || failed.len() >= FAILED_MAX {
-                return first_error.map_or(Ok(()), Err);
+            let page = fresh.len();
+            for (extent, error) in self.register_page(fresh).await {
+                failed.insert(extent);
+                first_error.get_or_insert(error);
             }
-            let mut in_flight: FuturesUnordered<_> =
-                fresh.into_iter().map(|fresh| self.register_with_id(fresh)).collect();
-            while let Some((extent, result)) = in_flight.next().await {
-                if let Err(error) = result {
-                    failed.insert(extent);
-                    first_error.get_or_insert(error);
-                }
+            self.report_backlog(page, failed.len());
+            if page < page_min || failed.len() >= FAILED_MAX {
+                return first_error.map_or(Ok(page), Err);
+            }
+            if page >= BATCH_SIZE {
+                let pause = self.context.coordinator.replica().pacer().pause_for(Backlog::Registration);
+                self.context.clock().sleep(pause).await;
             }
         }
+    }
+
+    /// Reports the backlog after a page of `page` extents, in a pass with `failed` failures so far.
+    fn report_backlog(&self, page: usize, failed: usize) {
+        let (now, is_full) = (self.context.clock().monotonic(), page >= BATCH_SIZE);
+        let handled = page + self.state.purged.lock().len();
+        let waiting = self.context.segments.unregistered_count().saturating_sub(handled);
+        let mut behind_since = self.state.behind_since.lock();
+        *behind_since = (is_full || failed > 0).then(|| behind_since.unwrap_or(now));
+        let report = BacklogReport {
+            size: waiting.max(failed) as u64,
+            age: behind_since.map_or(Duration::ZERO, |since| now.since(since)),
+            tolerated_age: TOLERATED_AGE,
+            is_saturated: is_full && failed == 0,
+        };
+        self.context.coordinator.replica().pacer().report(Backlog::Registration, report);
+    }
+
+    /// Registers extents concurrently, so that they share commits. Returns the failures.
+    async fn register_page(&self, page: Vec<UnregisteredExtent>) -> Vec<(ExtentId, ReplicationError)> {
+        let mut in_flight: FuturesUnordered<_> =
+            page.into_iter().map(|fresh| self.register_with_id(fresh)).collect();
+        let mut failures = Vec::new();
+        while let Some((extent, result)) = in_flight.next().await {
+            failures.extend(result.err().map(|error| (extent, error)));
+        }
+        failures
     }
 
     /// Registers the extents of `partition` whose writes began by `until`. Unlike
@@ -168,19 +213,22 @@ impl ExtentRegistrar {
         partition: Partition,
         until: HybridTime,
     ) -> Result<(), ReplicationError> {
-        let (layout, pending) =
+        let (layout, mut pending) =
             (self.context.coordinator.layout()?, self.context.segments.fresh(BACKLOG_MAX).await?);
         if pending.len() >= BACKLOG_MAX {
             return Err(ReplicationError::Busy(format!("{BACKLOG_MAX} extents are waiting")));
         }
-        for fresh in pending {
+        pending.retain(|fresh| {
             let is_due = decode_format::<ExtentRecord>(&fresh.record).is_ok_and(|record| {
                 record.begun <= until
                     && extent_row(record.routing.into(), fresh.extent).partition(&layout)
                         == partition
             });
-            if is_due && !self.state.purged.lock().contains_key(&fresh.extent) {
-                self.register_one(fresh).await?;
+            is_due && !self.state.purged.lock().contains_key(&fresh.extent)
+});
+for page in pending.chunks(BATCH_SIZE) {
+if let Some((_, error)) = self.register_page(page.to_vec()).await.pop() {
+return Err(error);
             }
         }
         Ok(())
@@ -198,7 +246,11 @@ impl ExtentRegistrar {
         let mut batch = Batch::new();
         match decode_format::<ExtentRecord>(&record) {
             Ok(sealed) if fragment == LOCAL_SLOT => match self.register(extent, &sealed).await? {
-                Registration::Done => REGISTERED.inc(),
+                Registration::Done => {
+REGISTERED.inc();
+return Ok(());
+}
+Registration::Unmarked => REGISTERED.inc(),
                 Registration::RowPurged => {
                     let mut purged = self.state.purged.lock();
                     if purged.len() >= PURGED_MAX {
@@ -220,7 +272,6 @@ impl ExtentRegistrar {
                 log::error!(%extent, %error, "found a sealed extent with a corrupt record")
             }
         }
-        probe::crash_point("extent row written but extent not yet marked as registered");
         self.context.segments.registered(extent, fragment, &mut batch);
         Ok(self.context.coordinator.replica().rows().commit(batch).await?)
     }
@@ -241,12 +292,25 @@ impl ExtentRegistrar {
                 return Ok(outcome);
             }
         }
-        if had_row {
-            replica.refresh(&row, partition).await?;
+        probe::crash_point("row of a sealed extent written");
+        if !had_row && !self.is_unregistered(extent).await? {
             return Ok(Registration::Done);
         }
-        let has_row = replica.fetch(&row, partition, ReadDetail::Record).await?.record.is_some();
-        Ok(if has_row { Registration::Done } else { Registration::RowPurged })
+        replica.refresh(&row, partition).await?;
+        if replica.fetch(&row, partition, ReadDetail::Record).await?.record.is_some() {
+            return Ok(Registration::Unmarked);
+        }
+        match (self.is_unregistered(extent).await?, had_row) {
+            (false, _) => Ok(Registration::Done),
+            (true, false) => Ok(Registration::RowPurged),
+            // A purge deletes no bytes, so the extent must stay unregistered.
+            (true, true) => Err(ReplicationError::Busy("the extent's row was just removed".to_owned())),
+        }
+    }
+
+    async fn is_unregistered(&self, extent: ExtentId) -> Result<bool, StoreError> {
+        let rows = self.context.coordinator.replica().rows();
+        Ok(rows.fetch(Family::Fresh, &record_key(extent).into()).await?.is_some())
     }
 
     /// Writes the row locally. Returns `Some` if the extent was handed off to its replica instead.
@@ -303,7 +367,7 @@ impl ExtentRegistrar {
     /// Registers a locally sealed extent that has no row, such as an extent written by the first
     /// release.
     pub(super) async fn register_sealed(&self, extent: ExtentId) -> Result<(), ReplicationError> {
-        let Some(record) = self.context.sealed_record(extent)? else { return Ok(()) };
+        let Some(record) = self.context.sealed_record(extent).await? else { return Ok(()) };
         self.register(extent, &record).await.map(drop)
     }
 
@@ -373,7 +437,7 @@ impl ExtentRegistrar {
             return Ok(());
         };
         let live = decode_format::<ExtentRow>(&record)?.state == ExtentState::Live;
-        let queued = replica.rows().get(Family::Fetches, &row.stored(partition))?.is_some();
+        let queued = replica.rows().fetch(Family::Fetches, &row.stored(partition)).await?.is_some();
         if live && !queued { replica.refresh(&row, partition).await } else { Ok(()) }
     }
 
@@ -413,7 +477,7 @@ impl ExtentRegistrar {
         if !hook.mark_suspect(extent) && !hook.is_suspect(extent) {
             return Err(ReplicationError::Busy("too many extents await repair".to_owned()));
         }
-        let Some(record) = self.context.sealed_record(extent)? else {
+        let Some(record) = self.context.sealed_record(extent).await? else {
             hook.clear_suspect(extent);
             return Ok(());
         };

@@ -68,7 +68,7 @@ impl BlobServer {
                 false => BlobReply::NotHeld,
             },
             BlobRequest::Which { extent, rival } => {
-                match self.rebuilder.report_fragment(extent, rival) {
+                match self.rebuilder.report_fragment(extent, rival).await {
                     Some(fragment) => BlobReply::Keeps { fragment },
                     None => BlobReply::NotHeld,
                 }
@@ -178,7 +178,7 @@ impl BlobServer {
     ) -> Result<(), HandlerError> {
         let failed =
             |error: quorate_network::net::PeerError| HandlerError::Failed(error.to_string());
-        if self.context.local_fragment_record(extent).is_some() {
+        if self.context.local_fragment_record(extent).await.is_some() {
             // The reader expects a full replica and would mistake this fragment for the whole
             // extent.
             let missing = PieceHeader::Missing.encode();

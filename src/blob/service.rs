@@ -21,7 +21,7 @@ use super::disk_recovery::DiskRecovery;
 use super::erasure::{FragmentRebuilder, FragmentSource};
 use super::error::BlobError;
 use super::extent::{BlobWriteParams, ExtentRef, ObjectName};
-use super::fetch_queue::ExtentWriteHook;
+use super::fetch_queue::{ExtentWriteHook, record_key};
 use super::fetcher::ExtentFetcher;
 use super::media_mover::MediaMover;
 use super::probe::ExtentProber;
@@ -283,7 +283,8 @@ impl Blobs {
                     matches!(rows.newest(Family::Fetches, &row.stored(partition)), Ok(Some(_)))
                 }
                 BlockedOperation::Handoff => {
-                    self.inner.context.local_fragment_record(extent).is_some()
+                    let rows = self.coordinator.replica().rows();
+matches!(rows.get(Family::Extents, &record_key(extent)), Ok(Some(_)))
                 }
             }
         });

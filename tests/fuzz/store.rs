@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::locations::Location;
 use super::index::{
-    ChunkLocation, IndexRow, Runs, decode_position, encode_position, parse_chunks_key,
+    ChunkLocation, IndexRow, Runs, decode_position, encode_position,
     parse_extent_key,
 };
 use super::record::{
@@ -152,7 +153,7 @@ fn headers_and_positions() {
         if let Some(position) = decode_position(input) {
             assert_eq!(encode_position(position), input);
         }
-        let keys = (parse_extent_key(input).is_some(), parse_chunks_key(input, DISK).is_some());
+        let keys = (parse_extent_key(input).is_some(), Location::parse(input, input).is_some());
         format!("{:?} {keys:?}", decode_file_header(input, DISK, SEGMENT))
     });
 }

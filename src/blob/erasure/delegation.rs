@@ -59,7 +59,7 @@ impl FragmentSource {
         let DecodeRequest { extent: id, fragment, first, holders } = request;
         let (context, clock) = (&self.context, &*self.context.coordinator.context().clock);
         let (record, coded) =
-            context.local_fragment_record(id).ok_or_else(|| failed("fragment not found"))?;
+            context.local_fragment_record(id).await.ok_or_else(|| failed("fragment not found"))?;
         let stripes = Stripes::new(coded.code, record.length);
         if !stripes.fragments().any(|number| number == fragment) {
             return Err(HandlerError::Refused(format!(

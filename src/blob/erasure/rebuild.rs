@@ -134,8 +134,8 @@ impl FragmentRebuilder {
     }
 
     /// Returns the number of bytes of an extent that this node should store.
-    pub(crate) fn local_length(&self, extent: ExtentId, row: &ExtentRow) -> u64 {
-        match (&row.coded, self.context.local_fragment_record(extent)) {
+    pub(crate) async fn local_length(&self, extent: ExtentId, row: &ExtentRow) -> u64 {
+        match (&row.coded, self.context.local_fragment_record(extent).await) {
             (None, _) => row.length,
             (Some(coded), Some((record, _))) => {
                 Stripes::new(coded.code, row.length).fragment_length(record.fragment)
@@ -311,11 +311,7 @@ impl FragmentRebuilder {
     }
 
     /// Returns whether `node` precedes this node in the extent's replica set.
-    fn is_preceded_by(&self, extent: ExtentId, node: NodeId) -> bool {
-        let fragments = self
-            .context
-            .local_fragment_record(extent)
-            .map_or(0, |(_, coded)| coded.code.fragments());
+    fn is_preceded_by(&self, extent: ExtentId, fragments: usize, node: NodeId) -> bool {
         let replicas = self.effective_replicas(extent.as_bytes(), fragments).unwrap_or_default();
         let position = |node| replicas.iter().position(|replica| *replica == node);
         position(node)
@@ -358,7 +354,7 @@ impl FragmentRebuilder {
     /// Checks whether another replica has the same fragment as this node, and resolves the
     /// duplicate.
     pub(crate) async fn check_for_duplicate(&self, extent: ExtentId) {
-        let Some((record, coded)) = self.context.local_fragment_record(extent) else { return };
+        let Some((record, coded)) = self.context.local_fragment_record(extent).await else { return };
         let replicas = self.effective_replicas(extent.as_bytes(), coded.code.fragments());
         let replicas = replicas.unwrap_or_default();
         if replicas.contains(&self.context.local_node())
@@ -389,17 +385,17 @@ impl FragmentRebuilder {
     /// Returns the number of this node's fragment in response to a peer's query. If the replica in
     /// `claim` precedes this node and has the same fragment, this node switches to another
     /// fragment. A fragment that may be corrupt is not reported if the query carries a claim.
-    pub(crate) fn report_fragment(
+    pub(crate) async fn report_fragment(
         &self,
         extent: ExtentId,
         claim: Option<FragmentClaim>,
     ) -> Option<u8> {
-        let (record, _) = self.context.local_fragment_record(extent)?;
+        let (record, coded) = self.context.local_fragment_record(extent).await?;
         if claim.is_some() && self.context.hook.is_suspect(extent) {
             return None;
         }
         if claim.is_some_and(|it| {
-            it.fragment == record.fragment && self.is_preceded_by(extent, it.node)
+            it.fragment == record.fragment && self.is_preceded_by(extent, coded.code.fragments(), it.node)
         }) {
             let rebuilder = self.clone();
             let work = async move { rebuilder.replace_duplicate(extent).await };

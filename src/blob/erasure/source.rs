@@ -81,7 +81,7 @@ impl FragmentSource {
         stripes: Range<u32>,
         credit: u32,
     ) -> Option<(FragmentHeader, LocalFragment)> {
-        let Some((record, coded)) = self.context.local_fragment_record(extent) else {
+        let Some((record, coded)) = self.context.local_fragment_record(extent).await else {
             self.registrar.report_missing(extent, &Bytes::copy_from_slice(extent.as_bytes()));
             return None;
         };

@@ -238,7 +238,7 @@ impl Scrubber {
         if length.is_some() {
             return if is_suspect { Ok(()) } else { self.check_registration(extent).await };
         }
-        if self.context.sealed_record(extent)?.is_none()
+        if self.context.sealed_record(extent).await?.is_none()
             && !unreadable.contains(&extent)
             && !is_suspect
         {
@@ -271,7 +271,7 @@ impl Scrubber {
     /// is scrubbed. For an erasure-coded extent, also checks that no other replica has the same
     /// fragment.
     async fn check_registration(&self, extent: ExtentId) -> Result<(), ReplicationError> {
-        let Some(record) = self.context.sealed_record(extent)? else { return Ok(()) };
+        let Some(record) = self.context.sealed_record(extent).await? else { return Ok(()) };
         if record.coded.is_some() {
             self.rebuilder.check_for_duplicate(extent).await;
         }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use quorate_base::causality::{HybridTime, Stamp};
 use quorate_base::ring::{Epoch, Partition};
 use quorate_base::types::NodeId;
-use quorate_store::Batch;
+use quorate_store::{Batch, Family};
 
 use super::error::ReplicationError;
 use super::mode::ReplicationMode;
@@ -114,6 +114,13 @@ pub trait WriteHook: Send + Sync {
         change: &Change<'_>,
         batch: &mut Batch,
     ) -> Result<DataPresence, ReplicationError>;
+
+    /// Returns the local rows that [`WriteHook::accompany`] reads for the record `incoming`, or for a
+    /// refresh if there is none. They are loaded into the cache before the row is locked.
+    #[doc(hidden)]
+    fn rows_to_prefetch(&self, _row: &RowKey, _stored_key: &Bytes, _incoming: Option<&[u8]>) -> Vec<(Family, Bytes)> {
+        Vec::new()
+    }
 
     /// Adds the writes that belong to the removal of a row that held `record`, such as a delivered
     /// hinted row or a purged tombstone.

@@ -288,6 +288,7 @@ impl Replica {
         self.check_admission(write.purpose)?;
         let key = write.row.stored(write.partition);
         self.prefetch_votes(&write, &key).await?;
+self.prefetch_for_hook(write.row, &key, Some(&write.record[..])).await;
         let may_be_contested = uses_paxos && write.purpose.begun().is_none();
         let (changed, written) = self
             .rows
@@ -356,6 +357,7 @@ impl Replica {
         self.check_admission(write.purpose)?;
         let key = write.row.stored(write.partition);
         self.prefetch_votes(&write, &key).await?;
+self.prefetch_for_hook(write.row, &key, Some(&write.record[..])).await;
         let context = Arc::clone(&self.context);
         let actor_key = (write.row.table, row_hash(&key));
         // If the write aborts, other replicas may hold a dot that this node has not stored.
@@ -454,6 +456,14 @@ impl Replica {
         Ok(PreparedChange { batch, changed: Some(record) })
     }
 
+    async fn prefetch_for_hook(&self, row: &RowKey, key: &Bytes, incoming: Option<&[u8]>) {
+        let Some(hook) = self.write_hooks.get(&row.table) else { return };
+        for (family, key) in hook.rows_to_prefetch(row, key, incoming) {
+            // The hook repeats the read, and decides what an error means.
+            drop(self.rows.fetch(family, &key).await);
+        }
+    }
+
     fn run_write_hook(
         &self,
         change: &Change<'_>,
@@ -475,6 +485,7 @@ impl Replica {
         partition: Partition,
     ) -> Result<(), ReplicationError> {
         let key = row.stored(partition);
+self.prefetch_for_hook(row, &key, None).await;
         self.rows
             .update(row.table.family(), key.clone(), |value| {
                 let mut batch = Batch::new();
