@@ -719,6 +719,24 @@ pub const NAMED: &[Bug] = &[
         "the data of a part is freed",
     ),
     test(
+        (
+            "deletion-misses-new-disk",
+            "A pending deletion does not follow its extent to a new disk.",
+        ),
+        ("disks", "extent_deleted_during_a_move_remains_on_no_disk"),
+        "a deleted extent still counts",
+    ),
+    test(
+        ("conversion-skips-deleting-row", "The index conversion passes a pending deletion."),
+        ("disks", "conversion::deletion_that_fails_during_the_conversion_loses_nothing"),
+        "an extent is lost",
+    ),
+    test(
+        ("index-converted-before-upgrade", "A node converts its index during a held upgrade."),
+        ("disks", "conversion::index_keeps_its_old_format_until_all_members_are_upgraded"),
+        "the previous release cannot read the index",
+    ),
+    test(
         ("hub-skips-second-pass", "The hub of a round does not distribute the collected rows."),
         ("costs", "anti_entropy::one_round_carries_rows_between_all_replicas"),
         "a verified replica lacks rows",

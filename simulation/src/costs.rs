@@ -6,6 +6,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use quorate_store::Family;
+
 use crate::tasks::running_task;
 
 /// Operation counts, summed over all nodes.
@@ -35,6 +37,18 @@ pub struct Cost {
     pub streams: u64,
 }
 
+/// The accesses to one column family, summed over all nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FamilyCost {
+    /// The number of point lookups.
+    pub lookups: u64,
+    /// The number of scans, which cannot use Bloom filters.
+    pub scans: u64,
+    /// The number of rows put, deleted or incremented.
+    pub writes: u64,
+}
+
 /// The costs of a period.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -43,6 +57,8 @@ pub struct Costs {
     pub total: Cost,
     /// The cost of each task name.
     pub by_task: BTreeMap<&'static str, Cost>,
+    /// The cost of each column family.
+    pub by_family: BTreeMap<Family, FamilyCost>,
 }
 
 impl Costs {
@@ -63,6 +79,15 @@ pub(crate) fn count(add: impl Fn(&mut Cost)) {
         if let Some(costs) = costs {
             add(&mut costs.total);
             add(costs.by_task.entry(running_task()).or_default());
+        }
+    });
+}
+
+/// Adds to the cost of a column family.
+pub(crate) fn count_in(family: Family, add: impl FnOnce(&mut FamilyCost)) {
+    COSTS.with_borrow_mut(|costs| {
+        if let Some(costs) = costs {
+            add(costs.by_family.entry(family).or_default());
         }
     });
 }

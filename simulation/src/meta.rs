@@ -137,6 +137,7 @@ impl MetaStore for MemMeta {
         let state = self.state.read_recursive();
         check_alive(&state, &self.power)?;
         io_counters::count(|counters| counters.rows_read += 1);
+        costs::count_in(family, |cost| cost.lookups += 1);
         let row = state.rows.get(&(family, Bytes::copy_from_slice(key))).cloned();
         costs::count(|cost| {
             cost.index_seeks += 1;
@@ -249,6 +250,7 @@ fn scan_range(
     range: &KeyRange,
     visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
 ) {
+    costs::count_in(family, |cost| cost.scans += 1);
     let mut from = Bound::Included((family, Bytes::copy_from_slice(&range.start)));
     loop {
         costs::count(|cost| cost.index_seeks += u64::from(matches!(from, Bound::Included(_))));
@@ -284,6 +286,10 @@ fn is_merkle_leaf(family: Family, key: &[u8]) -> bool {
 fn apply(rows: &mut Rows, operation: &Operation) -> (Family, Bytes, Option<Bytes>) {
     io_counters::count(|counters| counters.rows_written += 1);
     costs::count(|cost| cost.rows_written += 1);
+    let (Operation::Put { family, .. }
+    | Operation::Delete { family, .. }
+    | Operation::Add { family, .. }) = operation;
+    costs::count_in(*family, |cost| cost.writes += 1);
     match operation {
         Operation::Put { family, key, value } => {
             (*family, key.clone(), rows.insert((*family, key.clone()), value.clone()))

@@ -2,6 +2,8 @@
 //! as missing. A disk failure does not affect other disks. No data is lost if power fails while a
 //! disk is being drained.
 
+mod conversion;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -145,7 +147,8 @@ async fn is_intact(disks: &Disks, number: u8) -> bool {
         Err(StoreError::Damaged { .. }) => return false,
         found => found.unwrap().unwrap(),
     };
-    let read = disks.read_many(extent(number), 0, 0..2).await.unwrap().unwrap();
+    let mut read = disks.read_many(extent(number), 0, 0..1).await.unwrap().unwrap();
+    read.extend(disks.read_many(extent(number), 0, 1..2).await.unwrap().unwrap());
     read.len() == 2 && read.into_iter().all(|chunk| chunk.unwrap().1 == vec![found.record[0]; 900])
 }
 
@@ -317,25 +320,39 @@ async fn writes_avoid_a_full_disk_and_the_capacity_limit_rejects_clients() {
 
 #[tokio::test]
 async fn extent_deleted_during_a_move_remains_on_no_disk() {
-    let mut machine = Machine::new();
-    let disks = machine.open(&[A, B]).await.unwrap();
-    put_all(&disks, 0..10).await;
-    let mut batch = Batch::new();
-    (0..10).for_each(|number| disks.forget(extent(number), 0, &mut batch));
+    for (converted_rows, crashes) in [0, 5, 10].into_iter().flat_map(|it| [(it, false), (it, true)])
+    {
+        let mut machine = Machine::new();
+        let mut disks = machine.open(&[A, B]).await.unwrap();
+        put_all(&disks, 0..10).await;
+        if converted_rows > 0 {
+            disks.convert_index(converted_rows).await.unwrap();
+        }
+        let mut batch = Batch::new();
+        (0..10).for_each(|number| disks.forget(extent(number), 0, &mut batch));
 
-    disks.retire(A).await.unwrap();
-    drain_retiring(&disks).await.unwrap();
-    machine.meta.write(&[batch], Durability::Synced).unwrap();
+        disks.retire(A).await.unwrap();
+        drain_retiring(&disks).await.unwrap();
+        disks.checkpoint().await.unwrap();
+        machine.meta.write(&[batch], Durability::Synced).unwrap();
+        if crashes {
+            disks = machine.restart(&[A, B]).await;
+        }
 
-    assert_eq!((machine.index_row_count(), disks.figures().live_bytes), (0, 0));
+        let left = (machine.index_row_count(), disks.figures().live_bytes);
+        assert_eq!(left, (0, 0), "a deleted extent still counts");
+    }
 }
 
 #[tokio::test]
 async fn extent_sealed_on_two_disks_matches_its_record_after_a_crash() {
-    for seed in 0..20 {
+    for seed in 0..40 {
         let mut machine = Machine::new();
         let disks = machine.open(&[A, B]).await.unwrap();
         put_all(&disks, 0..12).await;
+        if seed >= 20 {
+            disks.convert_index(usize::try_from(seed - 20).unwrap()).await.unwrap();
+        }
         for number in 0..12 {
             // One disk is full, so the extent is written to the other disk.
             machine.mounts.disk(if seed % 2 == 0 { A } else { B }).unwrap().fill_up();

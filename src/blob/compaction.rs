@@ -84,7 +84,12 @@ struct DiskCompactor {
 impl Compactor {
     pub(super) fn new(context: &Arc<BlobContext>, registrar: &ExtentRegistrar) -> Self {
         let (context, registrar) = (Arc::clone(context), registrar.clone());
-        let shared = DiskCompactor { context, registrar, is_quiet: AtomicBool::new(false), trends: Mutex::default() };
+        let shared = DiskCompactor {
+            context,
+            registrar,
+            is_quiet: AtomicBool::new(false),
+            trends: Mutex::default(),
+        };
         Self { shared: Arc::new(shared), live: None, runs: BTreeMap::new() }
     }
 
@@ -118,8 +123,8 @@ impl Compactor {
         self.live = self.live.filter(|(bytes, _)| *bytes == live).or(Some((live, now)));
         let is_quiet = self.live.is_some_and(|(_, since)| now.since(since) >= QUIET_PERIOD);
         self.shared.is_quiet.store(is_quiet, Ordering::Relaxed);
-self.shared.trends.lock().retain(|disk, _| logs.iter().any(|log| log.disk() == *disk));
-self.shared.report_backlog();
+        self.shared.trends.lock().retain(|disk, _| logs.iter().any(|log| log.disk() == *disk));
+        self.shared.report_backlog();
         for disk in logs.iter().map(SegmentLog::disk) {
             self.runs.entry(disk).or_insert_with(|| self.shared.start(disk));
         }
@@ -158,36 +163,40 @@ impl DiskCompactor {
     /// Runs one compaction step and returns the pause before the next step, unless the disk is idle.
     async fn compact_once(&self, log: &SegmentLog) -> Result<Option<Duration>, StoreError> {
         let mut limits = CompactionLimits::default();
-let (backlog, started) = (log.compaction_backlog().await?, self.context.clock().monotonic());
-let outlook = self.trends.lock().entry(log.disk()).or_default().observe(&backlog, started);
-self.report_backlog();
-let used = used_percent(backlog.space);
+        let (backlog, started) =
+            (log.compaction_backlog().await?, self.context.clock().monotonic());
+        let outlook = self.trends.lock().entry(log.disk()).or_default().observe(&backlog, started);
+        self.report_backlog();
+        let used = used_percent(backlog.space);
         if used >= LOW_SPACE_PERCENT
             || self.is_quiet.load(Ordering::Relaxed)
             || (used >= URGENT_PERCENT && self.context.segments.is_reclaim_urgent())
         {
             limits.dead_percent_min = SETTLED_DEAD_PERCENT;
         } else if outlook.is_dying {
-limits.dead_percent_min = DYING_DEAD_PERCENT;
-}
+            limits.dead_percent_min = DYING_DEAD_PERCENT;
+        }
         let (now, zero_after) = (self.context.clock().wall(), self.context.segments.zero_after());
         let report = log.compact_by_age(limits, now, zero_after).await?;
         for (extent, _) in &report.damaged {
             self.registrar.report_corrupt(*extent);
         }
         match report.step {
-            CompactionStep::Idle | CompactionStep::Kept => Ok(outlook.is_dying.then_some(DYING_INTERVAL)),
+            CompactionStep::Idle | CompactionStep::Kept => {
+                Ok(outlook.is_dying.then_some(DYING_INTERVAL))
+            }
             CompactionStep::Copied | CompactionStep::Removed => {
                 if !report.segments.is_empty() {
                     log::info!(?report, "compacted segments");
                 }
-let ended = self.context.clock().monotonic();
-self.trends.lock().entry(log.disk()).or_default().note_progress(ended);
-let mut pause = self.context.coordinator.replica().pacer().pause_for(Backlog::Compaction);
-if !outlook.is_falling_behind {
-let millis = report.copied_bytes.saturating_mul(1000) / BYTES_PER_SECOND;
-pause += Duration::from_millis(millis);
-}
+                let ended = self.context.clock().monotonic();
+                self.trends.lock().entry(log.disk()).or_default().note_progress(ended);
+                let mut pause =
+                    self.context.coordinator.replica().pacer().pause_for(Backlog::Compaction);
+                if !outlook.is_falling_behind {
+                    let millis = report.copied_bytes.saturating_mul(1000) / BYTES_PER_SECOND;
+                    pause += Duration::from_millis(millis);
+                }
                 Ok(Some(pause.max(PAUSE_MIN)))
             }
         }

@@ -117,23 +117,34 @@ mod tests {
 
     #[test]
     fn waiting_ends_when_the_backlog_is_steady_large_or_old() {
-        for (seconds, dead, waits) in [(5, 70, true), (5, 52, false), (5, 401, false), (30, 70, false)] {
+        for (seconds, dead, waits) in
+            [(5, 70, true), (5, 52, false), (5, 401, false), (30, 70, false)]
+        {
             let mut trend = DiskTrend::default();
             assert!(observe(&mut trend, 0, 50, 1_000).is_dying);
-            assert_eq!(observe(&mut trend, seconds, dead, 1_000).is_dying, waits, "{seconds} s, {dead}");
+            assert_eq!(
+                observe(&mut trend, seconds, dead, 1_000).is_dying,
+                waits,
+                "{seconds} s, {dead}"
+            );
         }
     }
 
     #[test]
     fn only_a_working_disk_with_growing_files_slows_writers() {
-        for (file_bytes, progress, slows) in [(6_000, 99, true), (4_000, 99, false), (6_000, 1, false)] {
+        for (file_bytes, progress, slows) in
+            [(6_000, 99, true), (4_000, 99, false), (6_000, 1, false)]
+        {
             let mut trend = DiskTrend::default();
             observe(&mut trend, 0, 1_000, 5_000);
             trend.note_progress(at(progress));
             observe(&mut trend, 100, 2_000, file_bytes);
 
             let report = combined_report([&trend], at(100));
-            assert_eq!((report.size, report.age.as_secs(), report.is_saturated), (2_000, 100, slows));
+            assert_eq!(
+                (report.size, report.age.as_secs(), report.is_saturated),
+                (2_000, 100, slows)
+            );
         }
     }
 }

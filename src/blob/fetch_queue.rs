@@ -148,7 +148,11 @@ impl ExtentWriteHook {
 
     /// Returns the reason why the extent must be fetched, or `None` if it is believed to be present
     /// and intact.
-    fn fetch_reason(&self, extent: ExtentId, found: Result<Option<SealedExtent>, StoreError>) -> Result<Option<FetchReason>, StoreError> {
+    fn fetch_reason(
+        &self,
+        extent: ExtentId,
+        found: Result<Option<SealedExtent>, StoreError>,
+    ) -> Result<Option<FetchReason>, StoreError> {
         match found {
             Ok(Some(_)) if self.is_suspect(extent) => Ok(Some(FetchReason::Damaged)),
             Ok(Some(_)) => Ok(None),
@@ -222,7 +226,12 @@ impl WriteHook for ExtentWriteHook {
         Ok(DataPresence::Missing)
     }
 
-    fn rows_to_prefetch(&self, row: &RowKey, stored_key: &Bytes, incoming: Option<&[u8]>) -> Vec<(Family, Bytes)> {
+    fn rows_to_prefetch(
+        &self,
+        row: &RowKey,
+        stored_key: &Bytes,
+        incoming: Option<&[u8]>,
+    ) -> Vec<(Family, Bytes)> {
         let Some(extent) = extent_of(row) else { return Vec::new() };
         let location = (Family::Chunks, self.segments.location_key(extent, LOCAL_SLOT).into());
         let fetch = (Family::Fetches, stored_key.clone());

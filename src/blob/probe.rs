@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
-use quorate_base::codec::{decode_format, decode_format, decode_message, encode_message};
+use quorate_base::codec::{decode_format, decode_message, encode_message};
 use quorate_base::env::deadline_in;
 use quorate_base::ring::{Layout, Reassignment};
 use quorate_base::types::{ExtentId, NodeId};
@@ -350,8 +350,8 @@ impl ExtentProber {
             Ok(Some(sealed)) => sealed,
             Ok(None) => return LocalState::Absent,
             Err(_) => return LocalState::Unknown,
-};
-let fragment = decode_format::<ExtentRecord>(&sealed.record).map_or(0, |it| it.fragment);
+        };
+        let fragment = decode_format::<ExtentRecord>(&sealed.record).map_or(0, |it| it.fragment);
         if !self.context.hook.is_suspect(extent) {
             return LocalState::Intact(fragment);
         }

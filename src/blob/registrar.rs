@@ -32,7 +32,9 @@ use parking_lot::Mutex;
 
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_format};
-use quorate_base::env::{Backlog, BacklogReport, Monotonic, NextStep, Step, Worker, log, metrics, probe};
+use quorate_base::env::{
+    Backlog, BacklogReport, Monotonic, NextStep, Step, Worker, log, metrics, probe,
+};
 use quorate_base::ring::Partition;
 use quorate_base::types::{ExtentId, NodeId};
 use quorate_cluster::tables::{
@@ -173,7 +175,8 @@ impl ExtentRegistrar {
                 return first_error.map_or(Ok(page), Err);
             }
             if page >= BATCH_SIZE {
-                let pause = self.context.coordinator.replica().pacer().pause_for(Backlog::Registration);
+                let pause =
+                    self.context.coordinator.replica().pacer().pause_for(Backlog::Registration);
                 self.context.clock().sleep(pause).await;
             }
         }
@@ -196,7 +199,10 @@ impl ExtentRegistrar {
     }
 
     /// Registers extents concurrently, so that they share commits. Returns the failures.
-    async fn register_page(&self, page: Vec<UnregisteredExtent>) -> Vec<(ExtentId, ReplicationError)> {
+    async fn register_page(
+        &self,
+        page: Vec<UnregisteredExtent>,
+    ) -> Vec<(ExtentId, ReplicationError)> {
         let mut in_flight: FuturesUnordered<_> =
             page.into_iter().map(|fresh| self.register_with_id(fresh)).collect();
         let mut failures = Vec::new();
@@ -225,10 +231,10 @@ impl ExtentRegistrar {
                         == partition
             });
             is_due && !self.state.purged.lock().contains_key(&fresh.extent)
-});
-for page in pending.chunks(BATCH_SIZE) {
-if let Some((_, error)) = self.register_page(page.to_vec()).await.pop() {
-return Err(error);
+        });
+        for page in pending.chunks(BATCH_SIZE) {
+            if let Some((_, error)) = self.register_page(page.to_vec()).await.pop() {
+                return Err(error);
             }
         }
         Ok(())
@@ -247,10 +253,10 @@ return Err(error);
         match decode_format::<ExtentRecord>(&record) {
             Ok(sealed) if fragment == LOCAL_SLOT => match self.register(extent, &sealed).await? {
                 Registration::Done => {
-REGISTERED.inc();
-return Ok(());
-}
-Registration::Unmarked => REGISTERED.inc(),
+                    REGISTERED.inc();
+                    return Ok(());
+                }
+                Registration::Unmarked => REGISTERED.inc(),
                 Registration::RowPurged => {
                     let mut purged = self.state.purged.lock();
                     if purged.len() >= PURGED_MAX {
@@ -304,7 +310,9 @@ Registration::Unmarked => REGISTERED.inc(),
             (false, _) => Ok(Registration::Done),
             (true, false) => Ok(Registration::RowPurged),
             // A purge deletes no bytes, so the extent must stay unregistered.
-            (true, true) => Err(ReplicationError::Busy("the extent's row was just removed".to_owned())),
+            (true, true) => {
+                Err(ReplicationError::Busy("the extent's row was just removed".to_owned()))
+            }
         }
     }
 

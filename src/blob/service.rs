@@ -284,7 +284,7 @@ impl Blobs {
                 }
                 BlockedOperation::Handoff => {
                     let rows = self.coordinator.replica().rows();
-matches!(rows.get(Family::Extents, &record_key(extent)), Ok(Some(_)))
+                    matches!(rows.get(Family::Extents, &record_key(extent)), Ok(Some(_)))
                 }
             }
         });

@@ -61,9 +61,9 @@ pub use rows::{FamilyVersion, RowUpdate, Rows};
 pub use scan_cache::{ScanCache, ScanSummary};
 pub use scratch::Scratch;
 pub use segment::{
-    CachedExtent, CapacityUse, CheckedChunk, CompactionBacklog, CompactionLimits, CompactionReport, CompactionStep,
-    CorruptSpan, DiskChangeError, DiskCondition, DiskDetails, DiskDirectories, Disks,
-    DisksDependencies, DrainingDisk, RecoveryReport, SETTLED_DEAD_PERCENT, ScrubReport,
+    CachedExtent, CapacityUse, CheckedChunk, CompactionBacklog, CompactionLimits, CompactionReport,
+    CompactionStep, CorruptSpan, DiskChangeError, DiskCondition, DiskDetails, DiskDirectories,
+    Disks, DisksDependencies, DrainingDisk, RecoveryReport, SETTLED_DEAD_PERCENT, ScrubReport,
     SealedExtent, SegmentLog, SegmentOptions, SegmentStats, StoredExtent, SuspectSegments,
     TornTail, UnregisteredExtent, VerifiedExtent, has_unflagged_missing_extents, note_boot,
 };

@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::locations::Location;
 use super::index::{
-    ChunkLocation, IndexRow, Runs, decode_position, encode_position,
-    parse_extent_key,
+    ChunkLocation, IndexRow, Runs, decode_position, encode_position, parse_extent_key,
 };
+use super::locations::Location;
 use super::record::{
     HEADER_BYTES, HEADER_LENGTH, RecordAddress, RecordHeader, RecordKind, decode_file_header,
     encode_file_header,

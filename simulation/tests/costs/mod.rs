@@ -9,6 +9,7 @@ mod fetches;
 mod fragments;
 mod frontends;
 mod jobs;
+mod lifetime;
 mod media;
 mod object_health;
 mod reads;

@@ -354,7 +354,9 @@ impl FragmentRebuilder {
     /// Checks whether another replica has the same fragment as this node, and resolves the
     /// duplicate.
     pub(crate) async fn check_for_duplicate(&self, extent: ExtentId) {
-        let Some((record, coded)) = self.context.local_fragment_record(extent).await else { return };
+        let Some((record, coded)) = self.context.local_fragment_record(extent).await else {
+            return;
+        };
         let replicas = self.effective_replicas(extent.as_bytes(), coded.code.fragments());
         let replicas = replicas.unwrap_or_default();
         if replicas.contains(&self.context.local_node())
@@ -395,7 +397,8 @@ impl FragmentRebuilder {
             return None;
         }
         if claim.is_some_and(|it| {
-            it.fragment == record.fragment && self.is_preceded_by(extent, coded.code.fragments(), it.node)
+            it.fragment == record.fragment
+                && self.is_preceded_by(extent, coded.code.fragments(), it.node)
         }) {
             let rebuilder = self.clone();
             let work = async move { rebuilder.replace_duplicate(extent).await };

@@ -196,7 +196,8 @@ impl SegmentLog {
     /// Returns an error if the free space cannot be measured.
     #[doc(hidden)]
     pub async fn compaction_backlog(&self) -> Result<CompactionBacklog, StoreError> {
-        let (inner, percent) = (Arc::clone(&self.inner), CompactionLimits::default().dead_percent_min);
+        let (inner, percent) =
+            (Arc::clone(&self.inner), CompactionLimits::default().dead_percent_min);
         let measure = move || {
             let is_counted = inner.usage.totals().are_complete();
             let segments = inner.usage.closed_segments();
@@ -352,7 +353,7 @@ impl CompactionState {
 
     /// Returns the victims that were previously skipped because of corruption.
     fn previously_corrupt(&self, victims: &BTreeSet<SegmentNumber>) -> BTreeSet<SegmentNumber> {
-victims.iter().copied().filter(|number| self.was_corrupt(*number)).collect()
+        victims.iter().copied().filter(|number| self.was_corrupt(*number)).collect()
     }
 
     fn was_corrupt(&self, number: SegmentNumber) -> bool {

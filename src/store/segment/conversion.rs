@@ -44,19 +44,23 @@ impl SharedIndex {
             return Ok(());
         }
         let (mut keys, mut disks, mut rows, mut next) = (Vec::new(), Vec::new(), 0, None);
-        locations.meta.scan(Family::Chunks, &KeyRange { start, end: None }, &mut |key, value| {
-            let Some(location) = Location::parse(key, value) else { return Visit::Next };
-            if rows == rows_max {
-                next = Some(location.key);
-                return Visit::Stop;
-            }
-            rows += 1;
-            if !locations.has_fixed_key(&location) {
-                keys.push(location.key);
-                disks.push(location.disk);
-            }
-            Visit::Next
-        })?;
+        locations.meta.scan(
+            Family::Chunks,
+            &KeyRange { start, end: None },
+            &mut |key, value| {
+                let Some(location) = Location::parse(key, value) else { return Visit::Next };
+                if rows == rows_max {
+                    next = Some(location.key);
+                    return Visit::Stop;
+                }
+                rows += 1;
+                if !locations.has_fixed_key(&location) {
+                    keys.push(location.key);
+                    disks.push(location.disk);
+                }
+                Visit::Next
+            },
+        )?;
         let (_locked, mut batch) = (self.locks.lock(&keys), Batch::new());
         for (key, disk) in keys.iter().copied().zip(disks) {
             // A deletion that commits now would be undone, and one that fails leaves its disk key.

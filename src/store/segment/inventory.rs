@@ -109,8 +109,8 @@ impl SegmentLog {
     /// # Errors
     /// Returns an error if the metadata store cannot be read.
     pub async fn fresh(&self, max: usize) -> Result<Vec<UnregisteredExtent>, StoreError> {
-let group = self.inner.group.clone();
-self.inner.blocking(move || list_unregistered(&group, max)).await
+        let group = self.inner.group.clone();
+        self.inner.blocking(move || list_unregistered(&group, max)).await
     }
 
     /// Returns the unregistered extents whose seal survived a crash while some of their chunks did
@@ -157,7 +157,7 @@ pub(super) fn list_stored_extents(
             return Visit::Stop;
         }
         let wanted = Location::parse(key, row).filter(|it| disk.is_none_or(|disk| it.disk == disk));
-if let Some(Location { key, row, .. }) = wanted {
+        if let Some(Location { key, row, .. }) = wanted {
             let length = sealed_runs(row).map(|runs| runs.length());
             stored.push(StoredExtent { extent: key.extent, fragment: key.fragment, length });
         }
@@ -178,7 +178,10 @@ pub(super) fn incomplete_rows(meta: &dyn MetaStore) -> Result<Vec<ExtentId>, Sto
 }
 
 /// Implements [`SegmentLog::fresh`]. Blocks the calling thread.
-pub(super) fn list_unregistered(group: &LogGroup, max: usize) -> Result<Vec<UnregisteredExtent>, StoreError> {
+pub(super) fn list_unregistered(
+    group: &LogGroup,
+    max: usize,
+) -> Result<Vec<UnregisteredExtent>, StoreError> {
     let (meta, mut fresh) = (&*group.shared_index.locations.meta, Vec::new());
     for key @ FragmentKey { extent, fragment } in group.unregistered.next_batch(meta, max)? {
         let record = meta.get(Family::Extents, &extent_key(key))?;

@@ -137,7 +137,11 @@ impl Locations {
     }
 
     /// Returns the index row of an extent, unless the extent is absent from `disk`.
-    pub(super) fn row_on(&self, key: FragmentKey, disk: DiskId) -> Result<Option<Bytes>, StoreError> {
+    pub(super) fn row_on(
+        &self,
+        key: FragmentKey,
+        disk: DiskId,
+    ) -> Result<Option<Bytes>, StoreError> {
         // The conversion replaces the disk key with the fixed key, so this order misses no row.
         if !self.is_converted()
             && disk != self.home

@@ -96,7 +96,7 @@ impl SegmentLog {
         options: SegmentOptions,
     ) -> Result<(Self, RecoveryReport), StoreError> {
         let group = LogGroup::new(&meta, options.disk, 1);
-Self::open_in_group(disk, meta, tasks, options, group).await
+        Self::open_in_group(disk, meta, tasks, options, group).await
     }
 
     /// Behaves like [`SegmentLog::open`] for one of several logs that share a metadata store.
@@ -114,8 +114,7 @@ Self::open_in_group(disk, meta, tasks, options, group).await
         let runner = Arc::clone(&tasks);
         let recovered = blocking(&tasks, move || {
             let usage = shared_index.attach(options.disk)?;
-            let recovered =
-                recover(&recovering, &*rows, &usage, &shared_index, &suspects)?;
+            let recovered = recover(&recovering, &*rows, &usage, &shared_index, &suspects)?;
             // The writer is created on an async thread, so its file must already be open.
             recovered.active.map(|it| recovering.get_or_open(it.segment)).transpose()?;
             Ok((recovered, usage, Arc::new(Headroom::open(recovering, reserve, runner)?)))
@@ -142,7 +141,7 @@ Self::open_in_group(disk, meta, tasks, options, group).await
         });
         let task = driver::start("segment writer", &write_queue, Arc::clone(&tasks));
         let locations = Arc::clone(&group.shared_index.locations);
-let reader = Arc::new(Reader::new(options.disk, locations, Arc::clone(&files)));
+        let reader = Arc::new(Reader::new(options.disk, locations, Arc::clone(&files)));
         let compaction = tokio::sync::Mutex::default();
         let inner = Inner {
             write_queue,
@@ -314,7 +313,7 @@ let reader = Arc::new(Reader::new(options.disk, locations, Arc::clone(&files)));
     /// unreadable.
     pub fn find(&self, extent: ExtentId, fragment: u8) -> Result<Option<SealedExtent>, StoreError> {
         let key = FragmentKey { extent, fragment };
-self.inner.usage.row(key)?.map_or(Ok(None), |row| self.inner.reader.describe(key, &row))
+        self.inner.usage.row(key)?.map_or(Ok(None), |row| self.inner.reader.describe(key, &row))
     }
 
     /// Reads and verifies the first chunks of a range in one call on a blocking thread. It returns

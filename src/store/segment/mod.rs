@@ -90,8 +90,8 @@
 
 mod cache_eviction;
 mod compaction;
-mod deferred;
 mod conversion;
+mod deferred;
 mod disks;
 mod extent_locks;
 mod file_check;

@@ -49,7 +49,11 @@ impl Reader {
     }
 
     /// Returns the size and the record of the extent that has the index row `row`.
-    pub(super) fn describe(&self, key: FragmentKey, row: &[u8]) -> Result<Option<SealedExtent>, StoreError> {
+    pub(super) fn describe(
+        &self,
+        key: FragmentKey,
+        row: &[u8],
+    ) -> Result<Option<SealedExtent>, StoreError> {
         let runs = self.decode(key, row)?;
         let Some(record) = self.meta().get(Family::Extents, &extent_key(key))? else {
             return Ok(None);
@@ -77,7 +81,11 @@ impl Reader {
     }
 
     /// Returns a page cache reader for the extent with the index row `row`, unless the disk is busy.
-    pub(super) fn cached_extent(self: &Arc<Self>, key: FragmentKey, row: &[u8]) -> Option<CachedExtent> {
+    pub(super) fn cached_extent(
+        self: &Arc<Self>,
+        key: FragmentKey,
+        row: &[u8],
+    ) -> Option<CachedExtent> {
         if Arc::strong_count(&self.in_flight) > BUSY_READS_MIN {
             return None;
         }

@@ -58,7 +58,9 @@ fn count_page(meta: &dyn MetaStore, trackers: &[Arc<UsageTracker>]) -> Result<()
     let mut found: BTreeMap<DiskId, BTreeMap<FragmentKey, Runs>> = BTreeMap::new();
     let (mut rows, mut reached) = (0, CountedKeys::All);
     meta.scan(Family::Chunks, &KeyRange { start, end: None }, &mut |key, row| {
-        let Some(Location { key, disk, row, .. }) = Location::parse(key, row) else { return Visit::Next };
+        let Some(Location { key, disk, row, .. }) = Location::parse(key, row) else {
+            return Visit::Next;
+        };
         // An undecodable row is not counted. Reads of its extent report the corruption.
         found.entry(disk).or_default().insert(key, sealed_runs(row).unwrap_or_default());
         rows += 1;

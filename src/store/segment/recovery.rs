@@ -318,9 +318,9 @@ impl Recovery<'_> {
             self.replay_seal(&mut rows, seal, absence)?;
         }
         for key in suspects {
-let index = self.shared_index;
-if !rows.replayed.contains_key(&key) && index.locations.find(key)?.is_none() {
-index.assign(key, None, self.disk, IndexRow::Suspect.encode(), &mut rows.batch);
+            let index = self.shared_index;
+            if !rows.replayed.contains_key(&key) && index.locations.find(key)?.is_none() {
+                index.assign(key, None, self.disk, IndexRow::Suspect.encode(), &mut rows.batch);
                 self.report.suspects.push((key.extent, key.fragment));
                 rows.flush_if_large()?;
             }
@@ -362,15 +362,15 @@ index.assign(key, None, self.disk, IndexRow::Suspect.encode(), &mut rows.batch);
         }
         // It is unknown which of the two disks sealed the extent last, but either copy is
         // acceptable if it is intact.
-let previous = self.shared_index.locations.find(seal.key)?;
-let is_elsewhere = previous.as_ref().is_some_and(|previous| previous.disk != self.disk);
-if is_elsewhere && (moved || !self.is_intact(&seal, None)?) {
-    return Ok(());
-}
-let (counted, batch) = (before.clone().unwrap_or_default(), &mut rows.batch);
-let pin = rows.usage.announce_change(seal.key, &counted, batch);
-batch.attach_guard(Arc::new(pin));
-self.shared_index.assign(seal.key, previous.as_ref(), self.disk, seal.row.clone(), batch);
+        let previous = self.shared_index.locations.find(seal.key)?;
+        let is_elsewhere = previous.as_ref().is_some_and(|previous| previous.disk != self.disk);
+        if is_elsewhere && (moved || !self.is_intact(&seal, None)?) {
+            return Ok(());
+        }
+        let (counted, batch) = (before.clone().unwrap_or_default(), &mut rows.batch);
+        let pin = rows.usage.announce_change(seal.key, &counted, batch);
+        batch.attach_guard(Arc::new(pin));
+        self.shared_index.assign(seal.key, previous.as_ref(), self.disk, seal.row.clone(), batch);
         if !moved || before.is_none() {
             let is_complete =
                 self.replay.corrupt_spans.is_empty() || self.is_intact(&seal, None)?;

@@ -58,7 +58,8 @@ impl Inner {
         };
         for extent in extents {
             let length = extent.runs.length();
-            if length > GROUP_BYTES_MAX / 2 || !extent.runs.bytes_by_segment().all(is_intact_victim) {
+            if length > GROUP_BYTES_MAX / 2 || !extent.runs.bytes_by_segment().all(is_intact_victim)
+            {
                 others.push(extent);
                 continue;
             }
@@ -75,7 +76,11 @@ impl Inner {
 
     /// Moves whole extents with one write, and returns those that it could not read. Each write waits
     /// for the syncs of clients, so one write per extent could not keep up with many clients.
-    async fn move_together(&self, group: Vec<Candidate>, report: &mut CompactionReport) -> Result<Vec<Candidate>, StoreError> {
+    async fn move_together(
+        &self,
+        group: Vec<Candidate>,
+        report: &mut CompactionReport,
+    ) -> Result<Vec<Candidate>, StoreError> {
         let (usage, reader) = (Arc::clone(&self.usage), Arc::clone(&self.reader));
         let read = move || {
             let (mut intact, mut unread) = (Vec::new(), Vec::new());
@@ -183,7 +188,7 @@ impl Inner {
         if copies.is_empty() {
             return Ok(None);
         }
-Ok(Some((copies.values().map(ChunkLocation::bytes).sum(), extent.moved_to(&copies))))
+        Ok(Some((copies.values().map(ChunkLocation::bytes).sum(), extent.moved_to(&copies))))
     }
 
     /// Reads and verifies all of an extent's chunks in `victim`.

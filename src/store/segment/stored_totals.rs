@@ -50,7 +50,7 @@ pub fn note_boot(meta: &dyn MetaStore, boot: u64) -> Result<(), StoreError> {
     let (mut batch, previous) = (Batch::new(), boot.wrapping_sub(1).to_le_bytes());
     if meta.get(Family::Local, BOOT_KEY)?.as_deref() != Some(&previous[..]) {
         delete_prefix(meta, SUMMARY_PREFIX, &mut batch)?;
- conversion::rewind(meta, &mut batch)?;
+        conversion::rewind(meta, &mut batch)?;
     }
     batch.put(Family::Local, BOOT_KEY, boot.to_le_bytes().to_vec());
     meta.write(&[batch], Durability::Synced)

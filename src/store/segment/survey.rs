@@ -145,8 +145,9 @@ impl Inner {
         INDEX_SCANS.inc();
         let (mut decoded, locations) = (Ok(()), &self.group.shared_index.locations);
         self.reader.meta().scan(Family::Chunks, &KeyRange::prefix([]), &mut |key, row| {
-            let here = Location::parse(key, row).filter(|it| locations.may_be_on(it, self.usage.disk()));
-let Some(Location { key, row, .. }) = here else { return Visit::Next };
+            let here =
+                Location::parse(key, row).filter(|it| locations.may_be_on(it, self.usage.disk()));
+            let Some(Location { key, row, .. }) = here else { return Visit::Next };
             decoded = decode_runs(key, row).map(|runs| {
                 for (number, _) in runs.bytes_by_segment() {
                     found.entry(number).and_modify(|keys| keys.push(key));

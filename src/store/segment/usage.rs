@@ -11,7 +11,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
-use super::index::{ChunkLocation, Runs, decode_position, decode_runs, encode_position, position_key};
+use super::index::{
+    ChunkLocation, Runs, decode_position, decode_runs, encode_position, position_key,
+};
 use super::locations::Locations;
 use super::record::RecordAddress;
 use super::stored_totals::{PendingWrite, StoredTotals};
@@ -188,7 +190,7 @@ impl UsageTracker {
     /// Returns whether `row` is still the extent's index row and the extent is not pinned.
     pub(super) fn is_current(&self, key: FragmentKey, row: &[u8]) -> Result<bool, StoreError> {
         let is_pinned = self.state.lock().is_pinned(key);
-Ok(!is_pinned && self.row(key)?.as_deref() == Some(row))
+        Ok(!is_pinned && self.row(key)?.as_deref() == Some(row))
     }
 
     /// Records the length of a segment that was created, extended or recovered.
@@ -227,7 +229,12 @@ Ok(!is_pinned && self.row(key)?.as_deref() == Some(row))
 
     /// Prepares `batch` for a change to an index row that has the runs `current`. The returned pin
     /// must outlive the batch. The totals follow once it is dropped, or at the next start.
-    pub(super) fn announce_change(self: &Arc<Self>, key: FragmentKey, current: &Runs, batch: &mut Batch) -> ExtentPin {
+    pub(super) fn announce_change(
+        self: &Arc<Self>,
+        key: FragmentKey,
+        current: &Runs,
+        batch: &mut Batch,
+    ) -> ExtentPin {
         let mut state = self.state.lock();
         state.pin(key, current);
         state.journal(key, batch);
@@ -264,7 +271,11 @@ Ok(!is_pinned && self.row(key)?.as_deref() == Some(row))
     }
 
     /// Settles extents until `read` has no result for one.
-    fn settle_with(&self, max: usize, read: impl Fn(FragmentKey) -> Option<Result<Runs, StoreError>>) {
+    fn settle_with(
+        &self,
+        max: usize,
+        read: impl Fn(FragmentKey) -> Option<Result<Runs, StoreError>>,
+    ) {
         for _ in 0..max {
             let mut state = self.state.lock();
             let Some(key) = state.released.pop_front() else { return };

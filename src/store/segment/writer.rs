@@ -307,8 +307,11 @@ impl Writer {
         }
         let end = self.sync_active()?;
         probe::crash_point("compaction copies synced but index rows not yet moved");
-        let rows: Vec<_> = sealed.iter().map(|it| NewRow { key: it.key, row: &it.row, expected: Some(&it.expected) }).collect();
-self.log_group.shared_index.write_rows(&self.usage, end, &rows, Batch::new())
+        let rows: Vec<_> = sealed
+            .iter()
+            .map(|it| NewRow { key: it.key, row: &it.row, expected: Some(&it.expected) })
+            .collect();
+        self.log_group.shared_index.write_rows(&self.usage, end, &rows, Batch::new())
     }
 
     /// Implements [`Work::Checkpoint`].
@@ -475,13 +478,13 @@ self.log_group.shared_index.write_rows(&self.usage, end, &rows, Batch::new())
     fn sync_and_derive(&mut self, seals: &[PendingSeal]) -> Result<(), StoreError> {
         let end = self.sync_active()?;
         probe::crash_point("segment synced but rows not yet derived");
-let (mut rows, mut sealed) = (Batch::new(), Vec::with_capacity(seals.len()));
+        let (mut rows, mut sealed) = (Batch::new(), Vec::with_capacity(seals.len()));
         for seal in seals {
             sealed.push(NewRow { key: seal.key, row: &seal.row, expected: None });
             rows.put(Family::Extents, extent_key(seal.key), seal.record.clone());
             rows.put(Family::Fresh, extent_key(seal.key), Bytes::new());
         }
-self.log_group.shared_index.write_rows(&self.usage, end, &sealed, rows)?;
+        self.log_group.shared_index.write_rows(&self.usage, end, &sealed, rows)?;
         SEALS.inc_by(saturating_u64(seals.len()));
         self.log_group.unregistered.add(seals.iter().map(|seal| seal.key));
         Ok(())

@@ -118,7 +118,12 @@ pub trait WriteHook: Send + Sync {
     /// Returns the local rows that [`WriteHook::accompany`] reads for the record `incoming`, or for a
     /// refresh if there is none. They are loaded into the cache before the row is locked.
     #[doc(hidden)]
-    fn rows_to_prefetch(&self, _row: &RowKey, _stored_key: &Bytes, _incoming: Option<&[u8]>) -> Vec<(Family, Bytes)> {
+    fn rows_to_prefetch(
+        &self,
+        _row: &RowKey,
+        _stored_key: &Bytes,
+        _incoming: Option<&[u8]>,
+    ) -> Vec<(Family, Bytes)> {
         Vec::new()
     }
 

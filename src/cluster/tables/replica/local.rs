@@ -288,7 +288,7 @@ impl Replica {
         self.check_admission(write.purpose)?;
         let key = write.row.stored(write.partition);
         self.prefetch_votes(&write, &key).await?;
-self.prefetch_for_hook(write.row, &key, Some(&write.record[..])).await;
+        self.prefetch_for_hook(write.row, &key, Some(&write.record[..])).await;
         let may_be_contested = uses_paxos && write.purpose.begun().is_none();
         let (changed, written) = self
             .rows
@@ -357,7 +357,7 @@ self.prefetch_for_hook(write.row, &key, Some(&write.record[..])).await;
         self.check_admission(write.purpose)?;
         let key = write.row.stored(write.partition);
         self.prefetch_votes(&write, &key).await?;
-self.prefetch_for_hook(write.row, &key, Some(&write.record[..])).await;
+        self.prefetch_for_hook(write.row, &key, Some(&write.record[..])).await;
         let context = Arc::clone(&self.context);
         let actor_key = (write.row.table, row_hash(&key));
         // If the write aborts, other replicas may hold a dot that this node has not stored.
@@ -485,7 +485,7 @@ self.prefetch_for_hook(write.row, &key, Some(&write.record[..])).await;
         partition: Partition,
     ) -> Result<(), ReplicationError> {
         let key = row.stored(partition);
-self.prefetch_for_hook(row, &key, None).await;
+        self.prefetch_for_hook(row, &key, None).await;
         self.rows
             .update(row.table.family(), key.clone(), |value| {
                 let mut batch = Batch::new();

@@ -47,8 +47,10 @@ impl Disks {
         self.blocking(move |disks| {
             let suspects = &disks.inner.log_group.suspects;
             let found = disks.index().locations.find(FragmentKey { extent, fragment })?;
-if let Some(Location { key, disk, row, .. }) = found {
-decode_runs(key, &row)?.bytes_by_segment().for_each(|(it, _)| suspects.insert(disk, it));
+            if let Some(Location { key, disk, row, .. }) = found {
+                decode_runs(key, &row)?
+                    .bytes_by_segment()
+                    .for_each(|(it, _)| suspects.insert(disk, it));
             }
             suspects.store(disks.meta());
             Ok(())
@@ -79,9 +81,11 @@ decode_runs(key, &row)?.bytes_by_segment().for_each(|(it, _)| suspects.insert(di
                 Family::Chunks,
                 &KeyRange { start, end: None },
                 &mut |key, row| {
-                    if rows >= PAGE_ROWS && let Some(location) = Location::parse(key, row) {
-// The disk id in the key may change before the next page is read.
-next = Some(extent_key(location.key).to_vec());
+                    if rows >= PAGE_ROWS
+                        && let Some(location) = Location::parse(key, row)
+                    {
+                        // The disk id in the key may change before the next page is read.
+                        next = Some(extent_key(location.key).to_vec());
                         return Visit::Stop;
                     }
                     rows += 1;

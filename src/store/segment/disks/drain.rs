@@ -6,17 +6,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::Notify;
 
+use super::Disks;
 use super::discovery::{LABEL_FILE, PROBE_FILE, read_label, remove_segments};
 use super::roster::{self, Entry, Role};
 use super::slot::Slot;
 use super::write::Route;
-use super::Disks;
 use crate::disk::{Create, Disk};
 use crate::error::StoreError;
 use crate::meta::{Batch, Durability, Family, KeyRange, MetaStore, Visit};
 use crate::segment::index::position_key;
-use crate::segment::locations::Location;
 use crate::segment::inventory::list_stored_extents;
+use crate::segment::locations::Location;
 use crate::segment::suspects::SUSPECTS_KEY;
 use crate::segment::{FragmentKey, SealedExtent, SegmentLog, StoredExtent};
 use quorate_base::env::log;
@@ -247,7 +247,7 @@ impl Disks {
     fn count_extents(&self, disk: DiskId) -> Result<u64, StoreError> {
         let mut extents = 0;
         self.meta().scan(Family::Chunks, &KeyRange::prefix([]), &mut |key, value| {
-extents += u64::from(Location::parse(key, value).is_some_and(|it| it.disk == disk));
+            extents += u64::from(Location::parse(key, value).is_some_and(|it| it.disk == disk));
             Visit::Next
         })?;
         Ok(extents)

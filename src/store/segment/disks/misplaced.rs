@@ -220,7 +220,11 @@ fn is_misplaced<Row>(media: &DiskMedia, location: &Location<Row>) -> bool {
 }
 
 /// Returns the length of an extent if the chunk index shows that the extent is misplaced.
-fn misplaced_length(locations: &Locations, media: &DiskMedia, key: FragmentKey) -> Result<Option<u64>, StoreError> {
+fn misplaced_length(
+    locations: &Locations,
+    media: &DiskMedia,
+    key: FragmentKey,
+) -> Result<Option<u64>, StoreError> {
     let misplaced = locations.find(key)?.filter(|location| is_misplaced(media, location));
     Ok(misplaced.and_then(|location| sealed_runs(&location.row)).map(|runs| runs.length()))
 }
@@ -259,7 +263,7 @@ fn survey_page(
 ) -> Result<Option<ExtentId>, StoreError> {
     let mut rows = Vec::new();
     meta.scan(Family::Chunks, &range_from(&[], from), &mut |key, value| {
-rows.extend(Location::parse(key, value).map(|it| (it.key, is_misplaced(media, &it))));
+        rows.extend(Location::parse(key, value).map(|it| (it.key, is_misplaced(media, &it))));
         if rows.len() > SURVEY_PAGE_ROWS { Visit::Stop } else { Visit::Next }
     })?;
     let mut next = rows.get(SURVEY_PAGE_ROWS).map(|(key, _)| key.extent);

@@ -164,10 +164,10 @@ impl Disks {
             return Self::open_single(dependencies).await;
         }
         let Discovery { disks, unused } = discovery::discover(&dependencies, roster).await?;
-let logs = dependencies.folders.others().count() + 1;
-let log_group = LogGroup::new(&dependencies.meta, dependencies.home_id, logs);
-log_group.shared_index.locations.load_progress()?;
-dependencies.attach_all(&disks, &log_group.shared_index).await;
+        let logs = dependencies.folders.others().count() + 1;
+        let log_group = LogGroup::new(&dependencies.meta, dependencies.home_id, logs);
+        log_group.shared_index.locations.load_progress()?;
+        dependencies.attach_all(&disks, &log_group.shared_index).await;
         let mut slots = Vec::new();
         for disk in disks {
             slots.push(dependencies.open_slot(disk, &log_group).await?);
@@ -176,13 +176,7 @@ dependencies.attach_all(&disks, &log_group.shared_index).await;
             log::error!(directory, reason, "skipped a directory listed in node.disks");
         }
         let metadata_headroom = Arc::clone(&dependencies).open_metadata_headroom().await?;
-        let disks = Self::assemble(
-            dependencies,
-            log_group,
-            None,
-            slots,
-            metadata_headroom,
-        );
+        let disks = Self::assemble(dependencies, log_group, None, slots, metadata_headroom);
         *disks.inner.unused.lock() = unused;
         disks.note_unflagged(disks.to_empty().iter().filter(|disk| disk.is_out).count()).await?;
         Ok(disks)
@@ -196,13 +190,7 @@ dependencies.attach_all(&disks, &log_group.shared_index).await;
         let entry = Entry { directory: dependencies.folders.home.clone(), role: Role::InUse };
         let slot = Slot { log: Some(log.clone()), ..Slot::closed(dependencies.home_id, entry) };
         let metadata_headroom = Arc::clone(&log.inner.headroom);
-        Ok(Self::assemble(
-            dependencies,
-            log_group,
-            Some(log),
-            vec![slot],
-            metadata_headroom,
-        ))
+        Ok(Self::assemble(dependencies, log_group, Some(log), vec![slot], metadata_headroom))
     }
 
     fn assemble(
@@ -220,7 +208,7 @@ dependencies.attach_all(&disks, &log_group.shared_index).await;
             unused: Mutex::default(),
             routes: Mutex::default(),
             reads: Mutex::default(),
-lookups: Arc::new(Semaphore::new(read::CONCURRENT_LOOKUPS_MAX)),
+            lookups: Arc::new(Semaphore::new(read::CONCURRENT_LOOKUPS_MAX)),
             stalled: Mutex::default(),
             stall_signal: Notify::new(),
             metadata_headroom,
@@ -263,9 +251,7 @@ lookups: Arc::new(Semaphore::new(read::CONCURRENT_LOOKUPS_MAX)),
     pub fn stopped(&self) -> Option<StoreError> {
         match &self.inner.only_log {
             Some(log) => log.stopped(),
-            None => {
-                self.writable_logs().is_empty().then(|| self.no_usable_disk_error())
-            }
+            None => self.writable_logs().is_empty().then(|| self.no_usable_disk_error()),
         }
     }
 
@@ -363,9 +349,7 @@ lookups: Arc::new(Semaphore::new(read::CONCURRENT_LOOKUPS_MAX)),
     fn online_logs(&self) -> Vec<SegmentLog> {
         match &self.inner.only_log {
             Some(log) => vec![log.clone()],
-            None => {
-                self.inner.slots.read().iter().filter_map(Slot::online_log).cloned().collect()
-            }
+            None => self.inner.slots.read().iter().filter_map(Slot::online_log).cloned().collect(),
         }
     }
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-use super::slot::Slot;
 use super::Disks;
 use super::roster::Role;
+use super::slot::Slot;
 use crate::error::StoreError;
 use crate::meta::{Batch, Family};
 use crate::segment::index::extent_key;
@@ -36,7 +36,7 @@ impl Disks {
     /// # Errors
     /// Returns [`StoreError::Damaged`] if the extent's seal is unreadable or its disk is offline.
     pub fn find(&self, extent: ExtentId, fragment: u8) -> Result<Option<SealedExtent>, StoreError> {
-let key = FragmentKey { extent, fragment };
+        let key = FragmentKey { extent, fragment };
         let Some(location) = self.index().locations.find(key)? else { return Ok(None) };
         self.serving_log(location.disk)?.inner.reader.describe(key, &location.row)
     }
@@ -52,7 +52,8 @@ let key = FragmentKey { extent, fragment };
     /// Returns whether an extent is stored on an offline disk.
     #[must_use]
     pub fn is_out(&self, extent: ExtentId, fragment: u8) -> bool {
-        let is_offline = |slot: &Slot| slot.entry.role != Role::Retired && slot.online_log().is_none();
+        let is_offline =
+            |slot: &Slot| slot.entry.role != Role::Retired && slot.online_log().is_none();
         if !self.are_several() || !self.inner.slots.read().iter().any(is_offline) {
             return false;
         }
@@ -69,7 +70,11 @@ let key = FragmentKey { extent, fragment };
     }
 
     fn cached_extent(&self, location: &Location) -> Option<CachedExtent> {
-        self.serving_log(location.disk).ok()?.inner.reader.cached_extent(location.key, &location.row)
+        self.serving_log(location.disk)
+            .ok()?
+            .inner
+            .reader
+            .cached_extent(location.key, &location.row)
     }
 
     /// Returns the location of an extent, and moves to a blocking thread if its row is not cached.
@@ -118,7 +123,9 @@ let key = FragmentKey { extent, fragment };
         chunks: Range<u32>,
         begin: impl FnOnce(DiskId) -> G,
     ) -> Result<Option<Vec<Result<CheckedChunk, StoreError>>>, StoreError> {
-let Some(location) = self.locate(FragmentKey { extent, fragment }).await? else { return Ok(None) };
+        let Some(location) = self.locate(FragmentKey { extent, fragment }).await? else {
+            return Ok(None);
+        };
         let first = |it: CachedExtent| it.chunk(chunks.clone().next()?);
         if let Some(chunk) = self.cached_extent(&location).and_then(first) {
             return Ok(Some(vec![Ok(chunk)]));
@@ -135,7 +142,11 @@ let Some(location) = self.locate(FragmentKey { extent, fragment }).await? else {
 
     /// Reads chunks from `location`, or from the disk to which the extent has moved since. Blocks the
     /// calling thread.
-    fn read_from(&self, mut location: Location, chunks: Range<u32>) -> Result<Option<Vec<Result<CheckedChunk, StoreError>>>, StoreError> {
+    fn read_from(
+        &self,
+        mut location: Location,
+        chunks: Range<u32>,
+    ) -> Result<Option<Vec<Result<CheckedChunk, StoreError>>>, StoreError> {
         for _ in 0..MOVES_FOLLOWED_MAX {
             let Location { key, disk, row, .. } = location;
             let log = self.with_slot(disk, |slot| slot.log.clone()).flatten();
@@ -148,7 +159,9 @@ let Some(location) = self.locate(FragmentKey { extent, fragment }).await? else {
             }
             location = match self.index().locations.find(key)? {
                 None => return Ok(None),
-                Some(current) if current.disk == disk && current.row == row => return read.map(Some),
+                Some(current) if current.disk == disk && current.row == row => {
+                    return read.map(Some);
+                }
                 Some(current) => current,
             };
         }
@@ -180,8 +193,8 @@ let Some(location) = self.locate(FragmentKey { extent, fragment }).await? else {
         let key = FragmentKey { extent, fragment };
         for _ in 0..MOVES_FOLLOWED_MAX {
             let Some(Location { disk, .. }) = self.locate(key).await? else { return Ok(None) };
-let verified = self.serving_log(disk)?.verify(extent, fragment).await?;
-if verified.is_some() || self.locate(key).await?.is_some_and(|it| it.disk == disk) {
+            let verified = self.serving_log(disk)?.verify(extent, fragment).await?;
+            if verified.is_some() || self.locate(key).await?.is_some_and(|it| it.disk == disk) {
                 return Ok(verified);
             }
         }
@@ -198,7 +211,7 @@ if verified.is_some() || self.locate(key).await?.is_some_and(|it| it.disk == dis
         after: Option<(ExtentId, u8)>,
         max: usize,
     ) -> Result<Vec<StoredExtent>, StoreError> {
-self.blocking(move |disks| list_stored_extents(disks.meta(), None, after, max)).await
+        self.blocking(move |disks| list_stored_extents(disks.meta(), None, after, max)).await
     }
 
     /// Returns up to `max` sealed extents that are waiting to be [registered](Self::registered),
@@ -207,7 +220,7 @@ self.blocking(move |disks| list_stored_extents(disks.meta(), None, after, max)).
     /// # Errors
     /// Returns an error if the metadata store cannot be read.
     pub async fn fresh(&self, max: usize) -> Result<Vec<UnregisteredExtent>, StoreError> {
-self.blocking(move |disks| list_unregistered(&disks.inner.log_group, max)).await
+        self.blocking(move |disks| list_unregistered(&disks.inner.log_group, max)).await
     }
 
     /// Estimates the number of unregistered extents. An extent counts until [`Disks::fresh`] has seen

@@ -145,7 +145,7 @@ impl Disks {
     /// Adds the local deletion of a sealed extent to `batch`, like [`SegmentLog::forget`].
     pub fn forget(&self, extent: ExtentId, fragment: u8, batch: &mut Batch) {
         self.note_deleted(FragmentKey { extent, fragment }, batch);
-self.index().delete(FragmentKey { extent, fragment }, batch);
+        self.index().delete(FragmentKey { extent, fragment }, batch);
     }
 
     /// Behaves like [`SegmentLog::forget_unsealed`] for all disks.
@@ -157,7 +157,8 @@ self.index().delete(FragmentKey { extent, fragment }, batch);
         extent: ExtentId,
         fragment: u8,
     ) -> Result<bool, StoreError> {
-self.blocking(move |disks| disks.index().delete_unsealed(FragmentKey { extent, fragment })).await
+        self.blocking(move |disks| disks.index().delete_unsealed(FragmentKey { extent, fragment }))
+            .await
     }
 
     /// Selects a log for up to `bytes` of `extent`, ignoring the disk `excluded`. If all disks are
