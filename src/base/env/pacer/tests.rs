@@ -16,7 +16,14 @@ fn observe(pacer: &Pacer, millis: u64) {
     (0..1_000).for_each(|_| pacer.observe_read(Duration::from_millis(millis)));
 }
 
-fn report(pacer: &Pacer, size: u64, age_seconds: u64, is_saturated: bool) {
+#[derive(Clone, Copy)]
+enum Worker {
+    Saturated,
+    Blocked,
+}
+
+fn report(pacer: &Pacer, size: u64, age_seconds: u64, worker: Worker) {
+    let is_saturated = matches!(worker, Worker::Saturated);
     let (age, tolerated_age) = (Duration::from_secs(age_seconds), 10 * SECOND);
     pacer.report(Backlog::Garbage, BacklogReport { size, age, tolerated_age, is_saturated });
 }
@@ -39,7 +46,7 @@ async fn the_pause_shrinks_as_a_backlog_ages() {
     observe(&pacer, 1);
     observe(&pacer, 900);
     let pauses = [0, 5, 10, 99].map(|age| {
-        report(&pacer, 1, age, true);
+        report(&pacer, 1, age, Worker::Saturated);
         pacer.pause_for(Backlog::Garbage).as_millis()
     });
     assert_eq!(pauses, [500, 250, 0, 0]);
@@ -55,7 +62,7 @@ async fn writers_are_slowed_to_the_rate_of_a_saturated_worker() {
         let rate = 128_000 / (20 + u64::try_from(pacer.write_delay().as_millis()).unwrap());
         (size, written) = ((size + rate).saturating_sub(WORKER_RATE), written + rate);
         pacer.clock.sleep(SECOND).await;
-        report(&pacer, size, size / WORKER_RATE, true);
+        report(&pacer, size, size / WORKER_RATE, Worker::Saturated);
         assert!(size < 60 * WORKER_RATE, "{size}");
     }
     assert!(written > 3_500 * WORKER_RATE, "{written}");
@@ -67,12 +74,12 @@ async fn writers_are_slowed_to_the_rate_of_a_saturated_worker() {
 async fn a_blocked_worker_is_reported_but_does_not_slow_writers() {
     let pacer = pacer();
     for second in 0..400 {
-        report(&pacer, 100 * second, second, false);
+        report(&pacer, 100 * second, second, Worker::Blocked);
         assert_eq!(pacer.write_delay(), Duration::ZERO);
         assert_eq!(pacer.backlogs()[0].is_growing, second >= 310, "{second}");
         pacer.clock.sleep(SECOND).await;
     }
-    report(&pacer, 0, 0, false);
+    report(&pacer, 0, 0, Worker::Blocked);
     assert!(!pacer.backlogs()[0].is_growing);
 }
 
@@ -80,7 +87,7 @@ async fn a_blocked_worker_is_reported_but_does_not_slow_writers() {
 async fn an_old_backlog_that_shrinks_is_harmless() {
     let pacer = pacer();
     for second in 0..1_000 {
-        report(&pacer, 1_000_000 - second, 3_600, true);
+        report(&pacer, 1_000_000 - second, 3_600, Worker::Saturated);
         assert_eq!((pacer.write_delay(), pacer.backlogs()[0].is_growing), (Duration::ZERO, false));
         pacer.clock.sleep(SECOND).await;
     }
