@@ -250,7 +250,8 @@ impl WriteHook for ExtentWriteHook {
     }
 }
 
-fn is_gone(record: &[u8]) -> bool {
+/// Returns whether an encoded extent row is a tombstone.
+pub(super) fn is_gone(record: &[u8]) -> bool {
     decode_format::<ExtentRow>(record).is_ok_and(|row| row.state == ExtentState::Gone)
 }
 

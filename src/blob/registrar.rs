@@ -45,7 +45,7 @@ use quorate_store::{Batch, Family, StoreError, UnregisteredExtent};
 use super::context::BlobContext;
 use super::extent::{ExtentRecord, LOCAL_SLOT, extent_of, extent_row};
 use super::extent_row::{ExtentRow, ExtentState};
-use super::fetch_queue::record_key;
+use super::fetch_queue::{is_gone, record_key};
 use super::handoff::ExtentHandoff;
 
 static REGISTERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyLock::new(|| {
@@ -101,10 +101,8 @@ struct RegistrarState {
 
 /// The outcome of registering one extent.
 enum Registration {
-    /// The extent is marked as registered, or its bytes were deleted.
+    /// The extent has a row, or its bytes were deleted.
     Done,
-    /// The extent has a row, and must still be marked as registered.
-    Unmarked,
     /// The extent's row was purged.
     RowPurged,
 }
@@ -256,7 +254,6 @@ impl ExtentRegistrar {
                     REGISTERED.inc();
                     return Ok(());
                 }
-                Registration::Unmarked => REGISTERED.inc(),
                 Registration::RowPurged => {
                     let mut purged = self.state.purged.lock();
                     if purged.len() >= PURGED_MAX {
@@ -303,17 +300,18 @@ impl ExtentRegistrar {
             return Ok(Registration::Done);
         }
         replica.refresh(&row, partition).await?;
-        if replica.fetch(&row, partition, ReadDetail::Record).await?.record.is_some() {
-            return Ok(Registration::Unmarked);
-        }
-        match (self.is_unregistered(extent).await?, had_row) {
-            (false, _) => Ok(Registration::Done),
-            (true, false) => Ok(Registration::RowPurged),
-            // A purge deletes no bytes, so the extent must stay unregistered.
-            (true, true) => {
-                Err(ReplicationError::Busy("the extent's row was just removed".to_owned()))
+        // A purge deletes no bytes, so a seal that follows the tombstone must stay unregistered.
+        let mut has_row = had_row;
+        let mark_if_live = |current: Option<&[u8]>| {
+            let mut batch = Batch::new();
+            has_row |= current.is_some();
+            if current.is_some_and(|current| !is_gone(current)) {
+                self.context.segments.registered(extent, LOCAL_SLOT, &mut batch);
             }
-        }
+            batch
+        };
+        replica.write_derived(&row, partition, mark_if_live).await?;
+        Ok(if has_row { Registration::Done } else { Registration::RowPurged })
     }
 
     async fn is_unregistered(&self, extent: ExtentId) -> Result<bool, StoreError> {

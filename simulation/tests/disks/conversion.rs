@@ -82,11 +82,9 @@ async fn conversion_beside_moves_and_compaction_survives_a_power_failure_at_ever
         let work = async {
             let (disks, mut moved) = (machine.open(&named).await?, 0);
             disks.convert_index(4).await?;
-            for log in disks.logs() {
-                let limits = CompactionLimits { dead_percent_min: 10, ..<_>::default() };
-                for _ in 0..3 {
-                    moved += log.compact(limits).await?.moved_extents;
-                }
+            let limits = CompactionLimits { dead_percent_min: 10, ..<_>::default() };
+            for log in disks.logs().iter().flat_map(|log| [log; 3]) {
+                moved += log.compact(limits).await?.moved_extents;
             }
             disks.retire(A).await?;
             drain_retiring(&disks).await?;
