@@ -4,12 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use quorate_base::codec::decode_format;
 use quorate_cluster::tables::{
     Change, DataPresence, NodeContext, ReplicationError, RowKey, TableId, WriteHook,
 };
 use quorate_registry::RegistryCache;
-use quorate_store::{Batch, Rows};
+use quorate_store::{Batch, Family, Rows};
 
 use super::gc::{dequeue_freed, queue_garbage, queue_object_garbage};
 use super::jobs::JobIndex;
@@ -158,6 +160,15 @@ impl WriteHook for ExtentHook {
         dequeue_freed(change, batch);
         self.catalog.index_for_jobs(change, batch);
         self.inner.accompany(change, batch)
+    }
+
+    fn rows_to_prefetch(
+        &self,
+        row: &RowKey,
+        stored_key: &Bytes,
+        incoming: Option<&[u8]>,
+    ) -> Vec<(Family, Bytes)> {
+        self.inner.rows_to_prefetch(row, stored_key, incoming)
     }
 
     fn discard(&self, row: &RowKey, record: &[u8], batch: &mut Batch) {
