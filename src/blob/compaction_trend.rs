@@ -96,6 +96,7 @@ pub(super) fn combined_report<'a>(
         report.size = report.size.saturating_add(disk.dead_bytes);
         report.age = report.age.max(disk.age(now));
         report.is_saturated |= disk.outlook.is_falling_behind
+            && disk.age(now) > TOLERATED_AGE
             && disk.progressed_at.is_some_and(|at| now.since(at) < STUCK_AFTER);
     }
     report
