@@ -131,12 +131,15 @@ impl Tuner {
         log::info!(bytes, "resized the write buffers");
     }
 
-    /// Sets the size of the reserve file.
+    /// Sets the size of the reserve file. A failure leaves the space that was reserved before.
     pub(super) fn reserve(&self, bytes: u64) -> io::Result<()> {
         if bytes == 0 {
             return fs::remove_file(&self.reserve_path);
         }
-        match fallocate(File::create(&self.reserve_path)?, FallocateFlags::empty(), 0, bytes) {
+        let file =
+            File::options().write(true).create(true).truncate(false).open(&self.reserve_path)?;
+        file.set_len(bytes)?;
+        match fallocate(&file, FallocateFlags::empty(), 0, bytes) {
             // Such a file system cannot hold the reserve for the initial buffers either.
             Ok(()) | Err(Errno::OPNOTSUPP) => Ok(()),
             Err(error) => Err(error.into()),
