@@ -13,7 +13,7 @@ use quorate_cluster::tables::{
 use quorate_registry::RegistryCache;
 use quorate_store::{Batch, Family, Rows};
 
-use super::gc::{dequeue_freed, queue_garbage, queue_object_garbage};
+use super::gc::{queue_garbage, queue_object_garbage};
 use super::jobs::JobIndex;
 use super::key_generation::KeyFences;
 use super::lost_writes::LostWrites;
@@ -157,7 +157,6 @@ impl WriteHook for ExtentHook {
         change: &Change<'_>,
         batch: &mut Batch,
     ) -> Result<DataPresence, ReplicationError> {
-        dequeue_freed(change, batch);
         self.catalog.index_for_jobs(change, batch);
         self.inner.accompany(change, batch)
     }

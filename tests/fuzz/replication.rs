@@ -9,8 +9,8 @@ use super::replica::error::Outcome;
 use super::replica::hint::{HintKey, HintRow};
 use super::replica::hooks::WritePurpose;
 use super::replica::message::{
-    HandoffRow, QuorumStatus, ReadDetail, ReplicaReply, ReplicaRequest, ScanRequest,
-    ScanVisibility, SliceRequest, WireRowKey,
+    BatchAction, BatchRow, HandoffRow, QuorumStatus, ReadDetail, ReplicaReply, ReplicaRequest,
+    ScanRequest, ScanVisibility, SliceRequest, WireRowKey,
 };
 use super::replica::purge_watermarks::PurgeWatermarks;
 use super::replica::row_format::{RowFlags, parse_sum_key, record_in, stored_value};
@@ -69,9 +69,8 @@ fn replica_requests() {
         ReplicaRequest::Take { layout: 1, rows: vec![handoff_row(), handoff_row()] },
         ReplicaRequest::Read { layout: 1, row: row(), want: ReadDetail::RecordAndBytes },
         ReplicaRequest::Batch {
-            layout: 1,
-            rows: vec![row(), row()],
-            action: super::replica::message::BatchAction::Read,
+            rows: vec![BatchRow { epoch: 1, row: row(), n: 3, record: Bytes::new() }],
+            action: BatchAction::Read,
         },
         ReplicaRequest::HintStats,
         ReplicaRequest::Rescue { layout: 1, row: row() },

@@ -66,7 +66,7 @@ async fn queue_all_extents(harness: &TestCluster) {
 #[test]
 fn one_replica_frees_many_extents_with_few_messages() {
     const OBJECTS: u32 = 600;
-    run(options(4), async |harness| {
+    run(ClusterOptions { partitions: 64, ..options(5) }, async |harness| {
         let bucket = harness.bucket("data", Level::Strong).await;
         harness.put(&bucket, 0..OBJECTS, BYTES).await;
         harness.put(&bucket, 0..OBJECTS, BYTES).await;
@@ -75,8 +75,7 @@ fn one_replica_frees_many_extents_with_few_messages() {
         assert_eq!((garbage(harness).size, garbage(harness).age), (queued, Duration::ZERO));
         assert_eq!(count(harness, Family::Unrefs), 3 * OBJECTS as usize);
 
-        // The second replica's turn has not come after this time.
-        let cost = cost_of(harness.sleep(60)).await.of("collector");
+        let cost = cost_of(harness.sleep(COLLECTION)).await.of("collector");
 
         let left = [Family::Unrefs, Family::Extents].map(|it| count(harness, it));
         assert_eq!((left, garbage(harness).size), ([0, 3 * OBJECTS as usize], 0));

@@ -9,6 +9,10 @@ use quorate_base::codec::decode_format;
 
 use super::queue::{GcEntry, GcEntryKey, GcEntryKind};
 
+/// The longest period from which the turns of the replicas are derived. A replica should have its turn
+/// before the tombstone of a freed extent is purged, which by default takes this long.
+const STAGGER_BASE_MAX: Duration = Duration::from_secs(3_600);
+
 /// The delays before queue entries become due.
 #[derive(Clone, Copy)]
 pub(super) struct GcDelays {
@@ -38,7 +42,8 @@ impl GcDelays {
     /// Returns the additional delay on a node that `rank` live replicas precede. The first replica
     /// gets time for several passes, so that the others normally find its work done.
     pub(super) fn stagger(&self, rank: u32) -> Duration {
-        if rank == 0 { Duration::ZERO } else { self.grace / 4 + self.grace / 60 * rank }
+        let base = self.grace.min(STAGGER_BASE_MAX);
+        if rank == 0 { Duration::ZERO } else { base / 4 + base / 60 * rank }
     }
 
     /// Returns the summary of a page of the queue, or `None` if the page is empty.

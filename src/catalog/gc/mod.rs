@@ -23,7 +23,7 @@ mod transitions;
 pub use collector::GcSettings;
 pub use handle::GarbageCollector;
 
-pub(super) use queue::{dequeue_freed, queue_garbage, queue_object_garbage};
+pub(super) use queue::{queue_garbage, queue_object_garbage};
 
 #[cfg(test)]
 pub(super) use queue::{

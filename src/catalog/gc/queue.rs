@@ -36,7 +36,7 @@ use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::ring::Partition;
 use quorate_base::types::{Code, ExtentId, UploadId};
-use quorate_blob::{ExtentRef, ExtentRow, ExtentState, ObjectName};
+use quorate_blob::{ExtentRef, ObjectName};
 use quorate_cluster::tables::{Change, ReplicationError, TableId};
 use quorate_store::{Batch, Family};
 
@@ -391,19 +391,6 @@ fn queue_extents(
         batch.put(Family::Unrefs, key, encode_format(&entry).map_err(|it| corrupt_error(&it))?);
     }
     Ok(())
-}
-
-/// Removes the queue entry of an attached extent in the batch that stores the extent's tombstone. The
-/// replicas that did not free the extent then have nothing left to decide.
-pub(crate) fn dequeue_freed(change: &Change<'_>, batch: &mut Batch) {
-    if change.before.is_some_and(|before| before != change.after)
-        && let Ok(ExtentRow { state: ExtentState::Gone, object: Some(object), .. }) =
-            decode_format(change.after)
-        && object.routing == change.row.routing
-        && let Ok(id) = change.row.sort[..].try_into()
-    {
-        batch.delete(Family::Unrefs, GcEntryKey { partition: change.partition, object, id }.key());
-    }
 }
 
 fn is_upload(change: &Change<'_>) -> bool {

@@ -10,7 +10,6 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 
 use crate::row_keys::{object_row_of, uploads_of_key};
 use crate::rows::ObjectRow;
@@ -18,7 +17,7 @@ use quorate_base::codec::decode_format;
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
 use quorate_base::types::ExtentId;
-use quorate_cluster::tables::{RowBatch, RowKey, TableId};
+use quorate_cluster::tables::{RowKey, TableId};
 
 use super::collector::DueEntries;
 use super::handle::GarbageCollector;
@@ -55,32 +54,25 @@ impl GarbageCollector {
     }
 
     async fn screen_uploads(&self, due: &[DueEntries], screened: &mut Screened) {
-        let (mut prefixes, mut keys) = (Vec::new(), Vec::new());
-        for (index, key) in due.iter().enumerate() {
-            // Processing another kind of entry changes the rows of the key.
-            if key.extents().count() < key.rows.len() || self.is_in_deleted_bucket(&key.object) {
-                continue;
-            }
+        let mut prefixes = Vec::new();
+        for key in due {
             for sort in uploads_of_key(&key.object.sort) {
                 let routing = key.object.routing.clone();
                 prefixes.push((RowKey { table: TableId::Uploads, routing, sort }, key.n));
-                keys.push(index);
             }
         }
-        let mut is_empty = vec![false; prefixes.len()];
-        let batches = self.catalog.coordinator.batches(prefixes);
-        let probes: Vec<_> = batches.iter().map(RowBatch::probe_all).collect();
-        for (responses, batch) in join_all(probes).await.into_iter().zip(&batches) {
-            screened.is_delayed_by_peer |= responses.as_ref().is_none_or(|it| it.has_straggler);
-            let Some(responses) = responses else { continue };
-            for (row, &position) in batch.positions.iter().enumerate() {
-                is_empty[position] = responses.replicas.iter().all(|found| !found[row])
-                    || has_bug("screening-ignores-uploads");
+        let mut batch = self.catalog.coordinator.batch(prefixes);
+        let are_empty = batch.confirm_empty().await;
+        screened.is_delayed_by_peer |= batch.is_delayed_by_peer;
+        for ((key, are_empty), screening) in
+            due.iter().zip(are_empty.chunks(2)).zip(&mut screened.keys)
+        {
+            let has_no_uploads =
+                !are_empty.contains(&false) || has_bug("screening-ignores-uploads");
+            // Processing another kind of entry changes the rows of the key.
+            if has_no_uploads && key.extents().count() == key.rows.len() {
+                *screening = Screening::NoUploads;
             }
-        }
-        keys.iter().for_each(|&index| screened.keys[index] = Screening::NoUploads);
-        for (&index, _) in keys.iter().zip(is_empty).filter(|(_, is_empty)| !is_empty) {
-            screened.keys[index] = Screening::Unknown;
         }
     }
 
@@ -91,21 +83,16 @@ impl GarbageCollector {
         };
         let keys: Vec<usize> = (0..due.len()).filter(is_simple).collect();
         let rows = keys.iter().map(|&it| (object_row_of(&due[it].object), due[it].n)).collect();
-        let batches = self.catalog.coordinator.batches(rows);
-        let reads: Vec<_> = batches.iter().map(RowBatch::read_all).collect();
-        for (responses, batch) in join_all(reads).await.into_iter().zip(&batches) {
-            screened.is_delayed_by_peer |= responses.as_ref().is_none_or(|it| it.has_straggler);
-            let Some(responses) = responses else { continue };
-            for (row, &position) in batch.positions.iter().enumerate() {
-                let records: Vec<_> = responses.replicas.iter().map(|it| &it[row]).collect();
-                let key = &due[keys[position]];
-                let is_unreferenced = all_references(&records).is_some_and(|referenced| {
-                    !key.extents().any(|it| referenced.contains(&it.extent.id))
-                });
-                // Versioning may have been enabled during the read.
-                if is_unreferenced && !self.may_be_unlinked(&key.object) {
-                    screened.keys[keys[position]] = Screening::Unreferenced;
-                }
+        let mut batch = self.catalog.coordinator.batch(rows);
+        let records = batch.read_all().await;
+        screened.is_delayed_by_peer |= batch.is_delayed_by_peer;
+        for (index, records) in keys.into_iter().zip(records) {
+            let is_unreferenced = all_references(&records).is_some_and(|referenced| {
+                !due[index].extents().any(|it| referenced.contains(&it.extent.id))
+            });
+            // Versioning may have been enabled during the read.
+            if is_unreferenced && !self.may_be_unlinked(&due[index].object) {
+                screened.keys[index] = Screening::Unreferenced;
             }
         }
     }
@@ -113,9 +100,9 @@ impl GarbageCollector {
 
 /// Returns the extents that any replica's object record references. Returns `None` if no record is
 /// on a majority, or if a record leads to further references.
-fn all_references(records: &[&Option<Bytes>]) -> Option<BTreeSet<ExtentId>> {
-    let distinct: BTreeSet<&Option<Bytes>> = records.iter().copied().collect();
-    let agreeing = distinct.iter().map(|one| records.iter().filter(|it| *it == one).count());
+fn all_references(records: &[Option<Bytes>]) -> Option<BTreeSet<ExtentId>> {
+    let distinct: BTreeSet<&Option<Bytes>> = records.iter().collect();
+    let agreeing = distinct.iter().map(|one| records.iter().filter(|it| it == one).count());
     agreeing.max().filter(|count| *count >= majority(records.len()))?;
     let mut references = KeyReferences::default();
     for record in distinct.into_iter().flatten() {

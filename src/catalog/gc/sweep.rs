@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 
 use crate::error::CatalogError;
@@ -65,7 +64,7 @@ pub(super) async fn run_limited<F: Future>(futures: Vec<F>, limit: usize) -> Vec
 impl GarbageCollector {
     /// Processes due entries. Entries that fail remain in the queue.
     pub(super) async fn sweep(&self, mut due: Vec<DueEntries>) -> Swept {
-        let freed = self.already_freed(&due).await;
+        let (freed, was_delayed) = self.already_freed(&due).await;
         self.dequeue(&mut due, &freed).await;
         let screened = self.screen(&due).await;
         let mut checks = Vec::new();
@@ -87,16 +86,18 @@ impl GarbageCollector {
                 }
             }
         }
-        for (extent, error) in self.free_all(&garbage).await {
+        let (failures, is_delayed) = self.free_all(&garbage).await;
+        for (extent, error) in failures {
             log::debug!(%extent, %error, "freeing an extent failed and will be retried");
             settled.remove(&extent);
         }
         self.dequeue(&mut due, &settled).await;
-        Swept { unfinished: due, is_delayed_by_peer: screened.is_delayed_by_peer }
+        let is_delayed_by_peer = was_delayed || screened.is_delayed_by_peer || is_delayed;
+        Swept { unfinished: due, is_delayed_by_peer }
     }
 
-    /// Returns the due extents that are known to be freed.
-    async fn already_freed(&self, due: &[DueEntries]) -> BTreeSet<ExtentId> {
+    /// Returns the due extents that are known to be freed, and whether a peer delayed the check.
+    async fn already_freed(&self, due: &[DueEntries]) -> (BTreeSet<ExtentId>, bool) {
         let (mut freed, mut remote) = (BTreeSet::new(), Vec::new());
         for key in due {
             for candidate in key.rows.iter().filter_map(DueEntry::extent).collect::<Vec<_>>() {
@@ -107,27 +108,20 @@ impl GarbageCollector {
                 }
             }
         }
-        let batches = self.batches_of(&remote);
-        let reads: Vec<_> = batches.iter().map(RowBatch::read_all).collect();
-        let mut unread: BTreeSet<usize> = (0..remote.len()).collect();
-        for (read, batch) in run_limited(reads, CONCURRENT_REQUESTS).await.iter().zip(&batches) {
-            let Some(read) = read else { continue };
-            for (row, position) in batch.positions.iter().enumerate() {
-                let is_freed = read.replicas.iter().any(|it| is_gone(it[row].as_ref()));
-                freed.extend(is_freed.then_some(remote[*position].1.extent.id));
-                unread.remove(position);
+        let (mut batch, mut reads) = (self.batch_of(&remote), Vec::new());
+        let records = batch.read_nearest().await;
+        for ((key, candidate), records) in remote.into_iter().zip(records) {
+            if let Some(record) = records.first() {
+                freed.extend(is_gone(record.as_ref()).then_some(candidate.extent.id));
+                continue;
             }
-        }
-        let mut reads = Vec::new();
-        for position in unread {
-            let (key, candidate) = remote[position];
             reads.push(async move {
                 let is_freed = Box::pin(self.is_freed(key, &candidate)).await;
                 is_freed.ok()?.then_some(candidate.extent.id)
             });
         }
         freed.extend(run_limited(reads, CONCURRENT_REQUESTS).await.into_iter().flatten());
-        freed
+        (freed, batch.is_delayed_by_peer)
     }
 
     /// Removes the entries with these IDs from `due`, and those of extents also from the queue.
@@ -180,7 +174,7 @@ impl GarbageCollector {
                     contents.push((due, candidate));
                 }
             }
-            if let Some((_, error)) = Box::pin(self.free_all(&contents)).await.pop() {
+            if let Some((_, error)) = Box::pin(self.free_all(&contents)).await.0.pop() {
                 return Err(error);
             }
         }
@@ -255,26 +249,24 @@ impl GarbageCollector {
         Ok(is_gone(record.as_ref()))
     }
 
-    fn batches_of(&self, extents: &[KeyedExtent<'_>]) -> Vec<RowBatch<'_>> {
+    fn batch_of(&self, extents: &[KeyedExtent<'_>]) -> RowBatch<'_> {
         let row = |(key, it): &KeyedExtent<'_>| (row_of(&key.object, it), it.extent.owners(key.n));
-        self.catalog.coordinator.batches(extents.iter().map(row).collect())
+        self.catalog.coordinator.batch(extents.iter().map(row).collect())
     }
 
-    /// Frees extents, and returns those that failed.
-    async fn free_all(&self, extents: &[KeyedExtent<'_>]) -> Vec<(ExtentId, CatalogError)> {
-        let mut failed = Vec::new();
-        for extents in extents.chunks(BATCH_ENTRIES) {
-            let (batches, mut writes) = (self.batches_of(extents), Vec::new());
-            for batch in &batches {
-                let records: Option<Vec<_>> =
-                    batch.positions.iter().map(|it| tombstone_of(&extents[*it])).collect();
-                writes.push(async move { batch.write(records?).await.then_some(&batch.positions) });
-            }
-            let written: BTreeSet<usize> =
-                join_all(writes).await.into_iter().flatten().flatten().copied().collect();
-            let mut rest = Vec::new();
-            for (position, (key, candidate)) in extents.iter().enumerate() {
-                if written.contains(&position) {
+    /// Frees extents. Returns those that failed, and whether a peer delayed the writes.
+    async fn free_all(&self, extents: &[KeyedExtent<'_>]) -> (Vec<(ExtentId, CatalogError)>, bool) {
+        let (mut failed, mut is_delayed) = (Vec::new(), false);
+        for extents in extents.chunks(2 * BATCH_ENTRIES) {
+            let (mut batch, mut rest) = (self.batch_of(extents), Vec::new());
+            let records: Option<Vec<_>> = extents.iter().map(tombstone_of).collect();
+            let written = match records {
+                Some(records) => batch.write(records).await,
+                None => vec![false; extents.len()],
+            };
+            is_delayed |= batch.is_delayed_by_peer;
+            for ((key, candidate), is_written) in extents.iter().zip(written) {
+                if is_written {
                     count_freed(candidate);
                     continue;
                 }
@@ -285,7 +277,7 @@ impl GarbageCollector {
             }
             failed.extend(run_limited(rest, CONCURRENT_REQUESTS).await.into_iter().flatten());
         }
-        failed
+        (failed, is_delayed)
     }
 
     /// Frees one extent.

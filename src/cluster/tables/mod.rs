@@ -51,7 +51,7 @@ pub use paxos::{
 pub use quorum::level::{Level, ParseLevelError, ServiceLevel};
 pub use quorum::message::COORDINATE_SERVICE;
 pub use quorum::plan::{PeerView, ReplicaPlan};
-pub use quorum::row_batch::{BatchResponses, RowBatch};
+pub use quorum::row_batch::RowBatch;
 pub use quorum::row_locks::RowLocks;
 pub use quorum::tally::{ReadDecision, ReadTally, WriteAnswer, WriteDecision, WriteTally};
 pub use quorum::{

@@ -33,6 +33,7 @@ mod scan_page;
 mod scan_query;
 mod search;
 mod serve;
+mod serve_batch;
 pub(super) mod tally;
 mod witnessing;
 mod write;

@@ -78,9 +78,8 @@ impl QuorumCoordinator {
             ReplicaRequest::Take { layout, rows } => {
                 (Box::pin(self.handle_handoff(layout, rows, attachment)).await, Bytes::new())
             }
-            ReplicaRequest::Batch { layout, rows, action } => {
-                let served = Box::pin(self.serve_batch(layout, rows, action)).await;
-                (served.unwrap_or_else(|rejection| rejection), Bytes::new())
+            ReplicaRequest::Batch { rows, action } => {
+                (Box::pin(self.serve_batch(rows, action)).await, Bytes::new())
             }
             ReplicaRequest::Read { layout, row, want } => {
                 let row = row.key();

@@ -105,19 +105,53 @@ pub(crate) enum ReplicaRequest {
     /// Reads a row and its inline bytes, even from a replica that does not count toward quorums.
     /// The sender uses the result to repair its own corrupt copy.
     Rescue { layout: u64, row: WireRowKey },
-    /// Applies one action to rows of one table and partition.
-    Batch { layout: u64, rows: Vec<WireRowKey>, action: BatchAction },
+    /// Applies one action to rows of one table.
+    Batch { rows: Vec<BatchRow>, action: BatchAction },
+}
+
+/// One row of a [`ReplicaRequest::Batch`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct BatchRow {
+    /// The epoch of the row's partition.
+    #[serde(rename = "e")]
+    pub(crate) epoch: u64,
+    #[serde(rename = "k")]
+    pub(crate) row: WireRowKey,
+    pub(crate) n: u8,
+    /// The record to write, which is empty in a read.
+    #[serde(rename = "v")]
+    pub(crate) record: Bytes,
 }
 
 /// The action of a [`ReplicaRequest::Batch`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum BatchAction {
     /// Reads the records.
     Read,
     /// Treats the sort keys as prefixes, and looks for rows that are not tombstones.
     ProbePrefixes,
-    /// Merges one record into each row.
-    Write { n: u8, begun: HybridTime, records: Vec<Bytes> },
+    /// Assigns a version to each record, merges it, and returns it.
+    AssignVersions { begun: HybridTime },
+    /// Merges records that have a version.
+    Merge { begun: HybridTime },
+}
+
+/// The result of a [`BatchAction`] for one row.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum BatchResult {
+    Absent,
+    /// A row has the prefix, or the merged record is durable.
+    Present,
+    Record(Bytes),
+}
+
+impl BatchResult {
+    pub(crate) fn into_record(self) -> Option<Bytes> {
+        match self {
+            Self::Record(record) => Some(record),
+            Self::Absent | Self::Present => None,
+        }
+    }
 }
 
 /// A replica's response.
@@ -137,10 +171,8 @@ pub(crate) enum ReplicaReply {
     Taken { durable: Vec<bool>, pause_millis: u32 },
     /// The record, if it exists. The attachment holds the inline bytes.
     Row { record: Option<Bytes> },
-    /// The record of each row of a batch, if it exists.
-    Records { records: Vec<Option<Bytes>> },
-    /// Whether each prefix of a batch has a row that is not a tombstone.
-    Probed { found: Vec<bool> },
+    /// The result for each row of a batch, or `None` if the row failed.
+    Batch { results: Vec<Option<BatchResult>> },
     /// The digest of the record, if it exists.
     Digest { digest: Option<serde_bytes::ByteArray<16>> },
     /// Scan results, which are encoded in the attachment.
