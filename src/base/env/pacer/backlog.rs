@@ -146,12 +146,16 @@ impl Trend {
             self.periods_grown = if has_grown { self.periods_grown.saturating_add(1) } else { 0 };
         }
         let is_overloaded = is_late && report.is_saturated;
-        self.target_size = if is_overloaded { self.target_size.min(size) } else { size };
+        // A short wait for a peer must not raise the target of a delay that is still in effect.
+        let keeps_target = is_overloaded || (is_late && !self.delay.is_zero());
+        self.target_size = if keeps_target { self.target_size.min(size) } else { size };
         if let Some(before) = self.last_adjustment.advance(sample, ADJUSTMENT_INTERVAL) {
-            if size <= self.target_size {
+            if !is_overloaded || size <= self.target_size {
                 self.delay = Some(self.delay / 2).filter(|it| *it >= DELAY_MIN).unwrap_or_default();
             } else if size > before {
                 self.delay = (self.delay * 3 / 2).clamp(DELAY_MIN, DELAY_MAX);
+            } else {
+                self.delay = self.delay * 19 / 20;
             }
         }
     }

@@ -29,6 +29,10 @@ use latency::Latency;
 /// The longest pause for clients after one page of background work.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
+/// The most excess latency of reads that counts. Cold data or a remote origin also slows reads, and no
+/// pause would help them.
+const READ_EXCESS_MAX: Duration = Duration::from_millis(25);
+
 /// The pacer of one node.
 pub struct Pacer {
     clock: Arc<dyn Clock>,
@@ -74,7 +78,7 @@ impl Pacer {
     #[must_use]
     pub fn pause(&self) -> Duration {
         let now = self.clock.monotonic();
-        let reads = self.reads.lock().excess(now);
+        let reads = self.reads.lock().excess(now).min(READ_EXCESS_MAX);
         reads.max(self.writes.lock().excess(now)).saturating_mul(2).min(PAUSE_MAX)
     }
 

@@ -13,7 +13,8 @@ fn pacer() -> Pacer {
 }
 
 fn observe(pacer: &Pacer, millis: u64) {
-    (0..1_000).for_each(|_| pacer.observe_read(Duration::from_millis(millis)));
+    let (took, now) = (Duration::from_millis(millis), pacer.clock.monotonic());
+    (0..1_000).for_each(|_| Pacer::observe(&pacer.writes, took, now));
 }
 
 #[derive(Clone, Copy)]
@@ -91,4 +92,13 @@ async fn an_old_backlog_that_shrinks_is_harmless() {
         assert_eq!((pacer.write_delay(), pacer.backlogs()[0].is_growing), (Duration::ZERO, false));
         pacer.clock.sleep(SECOND).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_reads_cause_only_a_short_pause() {
+    let pacer = pacer();
+    for millis in [1, 900] {
+        (0..100).for_each(|_| pacer.observe_read(Duration::from_millis(millis)));
+    }
+    assert_eq!(pacer.pause(), Duration::from_millis(50));
 }
