@@ -189,6 +189,7 @@ async fn hung_disk_blocks_a_bounded_number_of_threads() {
     let mut machine = Machine::new();
     let disks = machine.open(&[A]).await.unwrap();
     put_all(&disks, 0..1).await;
+    machine.mounts.disk(A).unwrap().drop_cache();
     let read = || disks.read_many(extent(0), 0, 0..2).now_or_never();
 
     HUNG.set(Some(Vec::new()));

@@ -82,10 +82,10 @@ fn assert_lifetime(bytes: usize, limits: &Limits) {
 
 #[test]
 fn inline_object_costs_the_same_with_1_and_24_disks() {
-    assert_lifetime(4 << 10, &Limits { keys: 30, location_keys: 0, location_lookups: 0 });
+    assert_lifetime(4 << 10, &Limits { keys: 25, location_keys: 0, location_lookups: 0 });
 }
 
 #[test]
 fn extent_costs_the_same_with_1_and_24_disks() {
-    assert_lifetime(64 << 10, &Limits { keys: 70, location_keys: 6, location_lookups: 16 });
+    assert_lifetime(64 << 10, &Limits { keys: 61, location_keys: 7, location_lookups: 13 });
 }
