@@ -126,7 +126,9 @@ fn download_continues_past_a_node_that_hangs_or_crashes_in_the_middle() {
             let hang = async { world.slow_disk(id, Duration::from_secs(8)) };
             let cost = served(object.download(0..BYTES, hang)).await;
             let took = world.time().elapsed() - started;
-            assert!(took < Duration::from_secs(1) && cost.streams <= 7, "{took:?}, {cost:?}");
+            assert!(took < Duration::from_secs(1), "{took:?}");
+            // Both windows in flight may ask the hung node again, and then the node with the parity.
+            assert!(cost.streams <= 5 + 2 * 2, "{cost:?}");
             world.slow_disk(id, Duration::ZERO);
             harness.sleep(20).await;
 
