@@ -60,6 +60,11 @@ fn listing_open_uploads_does_not_depend_on_completed_uploads() {
             costs.push(cost);
         }
         assert_flat("listing uploads", &costs[0], &costs[1]);
+
+        let again = cost_of(async { assert_eq!(list(harness, &bucket, 0).await, open) }).await;
+        assert!(again.total.index_seeks < costs[1].total.index_seeks, "{:?}", again.total);
+        open.push(create(harness, &bucket, 1_500).await);
+        assert_eq!(list(harness, &bucket, 0).await, open);
     });
 }
 

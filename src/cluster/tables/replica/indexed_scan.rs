@@ -8,7 +8,8 @@
 
 use bytes::Bytes;
 
-use quorate_store::{Family, KeyRange, MetaStore, StoreError, Visit};
+use quorate_base::codec::{decode_message, encode_message};
+use quorate_store::{Family, KeyRange, Rows, ScanCache, ScanSummary, StoreError, Visit};
 
 use super::digest::digest_of;
 use super::hooks::WriteHook;
@@ -21,7 +22,7 @@ use super::table::Presence;
 
 /// Scans the selected rows of one slice up to the end of its partition. This function blocks.
 pub(super) fn scan_indexed(
-    meta: &dyn MetaStore,
+    rows: &Rows,
     hook: &dyn WriteHook,
     scan: &ScanRequest,
     slice: &SliceRequest,
@@ -43,7 +44,7 @@ pub(super) fn scan_indexed(
         end: next.as_ref().map(key_of).or(KeyRange::prefix(key_of(&scan.prefix)).end),
     };
     let (mut sorts, mut visited) = (Vec::new(), 0);
-    meta.scan(family, &range, &mut |key, value| {
+    let mut visit = |key: &[u8], value: &[u8]| {
         let sort = || Bytes::copy_from_slice(key.get(base.len()..).unwrap_or_default());
         if sorts.len() >= slice.limit as usize || visited >= ROWS_VISITED_MAX {
             next = Some(sort());
@@ -54,14 +55,18 @@ pub(super) fn scan_indexed(
             sorts.push(sort());
         }
         Visit::Next
-    })?;
+    };
+    match index {
+        Some(_) => scan_index(rows, &range, &mut visit)?,
+        None => rows.meta().scan(family, &range, &mut visit)?,
+    }
     let (mut items, mut bytes) = (Vec::new(), 0);
     for sort in sorts {
         if bytes > SCAN_BYTES_MAX / scan.slices.len().max(1) {
             return Ok(SliceRows { items, next: Some(sort) });
         }
         let key = stored_key(location.partition, &slice.routing, &sort);
-        if let Some(value) = meta.get(scan.table.family(), &key)?.filter(|it| is_selected(it)) {
+        if let Some(value) = rows.meta().get(scan.table.family(), &key)?.filter(|it| is_selected(it)) {
             bytes += key.len() + value.len();
             let digest = digest_of(record_in(&value));
             let record = (scan.want != ReadDetail::Digest).then(|| record_of(&value));
@@ -69,4 +74,40 @@ pub(super) fn scan_indexed(
         }
     }
     Ok(SliceRows { items, next })
+}
+
+/// Visits the keys in a range of the index, until `visit` stops. The store steps over each removed
+/// entry until a compaction drops it, so the keys of a fully visited range are cached.
+fn scan_index(
+    rows: &Rows,
+    range: &KeyRange,
+    visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
+) -> Result<(), StoreError> {
+    let cache = rows.notes_for(Family::Local, range);
+    let mut end = range.end.clone().filter(|end| range.start < *end).map(Bytes::from);
+    let cached = cache.find(&range.start).filter(|it| Some(&it.last) == end.as_ref());
+    if let Some(keys) = cached.and_then(|it| decode_message::<Vec<Bytes>>(&it.text).ok()) {
+        for key in &keys {
+            if visit(&key[..], &[]) == Visit::Stop {
+                break;
+            }
+        }
+        return Ok(());
+    }
+    let mut keys: Vec<Bytes> = Vec::new();
+    rows.meta().scan(Family::Local, range, &mut |key, _| {
+        keys.push(Bytes::copy_from_slice(key));
+        let step = visit(key, &[]);
+        if step == Visit::Stop {
+            end = None;
+        }
+        step
+    })?;
+    if let Some(last) = end
+        && let Ok(text) = encode_message(&keys)
+    {
+        let summary = ScanSummary { last, text: Bytes::copy_from_slice(&text) };
+        cache.leave(Bytes::copy_from_slice(&range.start), summary);
+    }
+    Ok(())
 }

@@ -188,11 +188,11 @@ impl Replica {
         let rows = self.rows.clone();
         let schema = Arc::clone(self.schema(scan.table)?);
         let hook = self.write_hooks.get(&scan.table).filter(|_| scan.indexed).cloned();
-        let scanned = self.rows.scan_with(move |meta| {
+        let scanned = self.rows.scan_with(move |_| {
             let (mut slices, mut corrupt) = (Vec::with_capacity(locations.len()), Vec::new());
             for (slice, location) in scan.slices.iter().zip(&locations) {
                 let found = match &hook {
-                    Some(hook) => scan_indexed(meta, &**hook, &scan, slice, location)?,
+                    Some(hook) => scan_indexed(&rows, &**hook, &scan, slice, location)?,
                     None => scan_slice(&rows, &*schema, &scan, slice, location)?,
                 };
                 corrupt
