@@ -65,6 +65,14 @@ def test_a_part_that_is_sent_again_replaces_the_former(clients, upload):
     assert body == b"latter"
 
 
+def test_a_declared_object_size_must_match_the_parts(clients, upload):
+    listed = {"Parts": put_parts(clients, upload, {1: b"four"})}
+
+    with refused("InvalidRequest"):
+        clients[0].complete_multipart_upload(**upload, MultipartUpload=listed, MpuObjectSize=5)
+    clients[1].complete_multipart_upload(**upload, MultipartUpload=listed, MpuObjectSize=4)
+
+
 def test_only_the_parts_that_are_named_become_the_object(clients, upload):
     parts = put_parts(clients, upload, {1: data(1, PART), 2: b"left out", 3: b"end"})
 

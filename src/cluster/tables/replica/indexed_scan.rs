@@ -66,7 +66,9 @@ pub(super) fn scan_indexed(
             return Ok(SliceRows { items, next: Some(sort) });
         }
         let key = stored_key(location.partition, &slice.routing, &sort);
-        if let Some(value) = rows.meta().get(scan.table.family(), &key)?.filter(|it| is_selected(it)) {
+        if let Some(value) =
+            rows.meta().get(scan.table.family(), &key)?.filter(|it| is_selected(it))
+        {
             bytes += key.len() + value.len();
             let digest = digest_of(record_in(&value));
             let record = (scan.want != ReadDetail::Digest).then(|| record_of(&value));
