@@ -71,7 +71,8 @@ fn blocked_purge_is_reported_after_a_restart_and_slows_no_writer() {
         harness.crash(2);
         for number in 0..30 {
             harness.delete(&bucket, number..number + 1).await;
-            harness.sleep(1).await;
+            // The scheduler does not report while it spaces two rounds.
+            harness.sleep(2).await;
             assert_eq!(backlog(harness).size, u64::from(number) + 1);
             assert_eq!(backlog(harness).write_delay, Duration::ZERO);
         }
@@ -80,7 +81,7 @@ fn blocked_purge_is_reported_after_a_restart_and_slows_no_writer() {
         harness.start(0).await;
         harness.sleep(30).await;
         let status = backlog(harness);
-        assert!(status.size == 30 && status.age.as_secs() >= 50, "{status:?}");
+        assert!(status.size == 30 && status.age.as_secs() >= 80, "{status:?}");
 
         harness.start(2).await;
         harness.sleep(30).await;

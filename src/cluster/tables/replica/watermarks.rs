@@ -268,7 +268,7 @@ impl Watermarks {
         partition: Partition,
         minimum: Watermark,
     ) -> Result<(), ReplicationError> {
-        let _guard = self.update_lock.lock().await;
+        let guard = self.update_lock.lock().await;
         let current = self.of(partition);
         let raised = Watermark::new(
             current.fence.max(minimum.fence),
@@ -278,6 +278,8 @@ impl Watermarks {
             self.context.note_fence(raised.fence);
             self.store(partition, raised).await?;
         }
+        // All partitions share the lock, and the barrier does not need it.
+        drop(guard);
         // Wait until all writes admitted under the previous limits are durable.
         self.rows.barrier().await.map_err(StoreError::into)
     }

@@ -44,8 +44,9 @@ impl PartitionScope {
 }
 
 impl Repair {
-    /// Reports the tombstones of this node's partitions to the pacer.
-    pub(super) fn report_tombstones(&self, layout: &Layout) {
+    /// Reports the tombstones of this node's partitions to the pacer. Returns the time for which the
+    /// oldest has been due.
+    pub(super) fn report_tombstones(&self, layout: &Layout) -> Duration {
         let (replica, now) = (self.coordinator.replica(), self.context().clock.wall());
         let since = |time: UnixMillis| Duration::from_millis(now.0.saturating_sub(time.0));
         let mut report = BacklogReport { tolerated_age: self.settings.fresh(), ..<_>::default() };
@@ -60,6 +61,7 @@ impl Repair {
             }
         }
         replica.pacer().report(Backlog::Tombstones, report);
+        report.age
     }
 
     /// Returns the timeout for another replica's purge. If the next round started before that purge

@@ -26,6 +26,10 @@ use super::verification::Verification;
 /// The maximum number of repair rounds that one node drives concurrently.
 const CONCURRENT_ROUNDS_MAX: u64 = 4;
 
+/// That limit while only client load delays the purges. Such rounds transfer little, but wait for
+/// dozens of commits in turn.
+const CONCURRENT_LATE_ROUNDS_MAX: u64 = 16;
+
 /// The interval at which the schedule is checked when nothing wakes the worker.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -63,7 +67,7 @@ impl Repair {
     fn start_due_rounds(self: &Arc<Self>, observed: &mut ObservedState) -> NextStep {
         self.observe_cluster(observed);
         self.survey_if_due(observed);
-        if let Some(pause) = self.start_next_round(&observed.driven) {
+        if let Some(pause) = self.start_next_round(observed) {
             return NextStep::after(pause);
         }
         NextStep::called(&self.wake).within(POLL_INTERVAL)
@@ -78,7 +82,7 @@ impl Repair {
         }
         self.discard_future_timestamps();
         self.update_gauges();
-        self.report_tombstones(&layout);
+        observed.are_purges_late = self.report_tombstones(&layout) > self.settings.interval;
         observed.driven = self.driven_partitions(&layout).collect();
         let polls = layout.all_partitions().count() / PARTITIONS_PER_POLL;
         observed.next_survey = u32::try_from(polls).ok().map(|polls| now + POLL_INTERVAL * polls);
@@ -112,13 +116,22 @@ impl Repair {
         })
     }
 
+    /// Returns the number of rounds that may run concurrently.
+    fn rounds_max(&self, observed: &ObservedState) -> u64 {
+        let schedule = self.schedule.lock();
+        let is_only_loaded = observed.are_purges_late
+            && observed.moving.is_empty()
+            && schedule.down.is_empty()
+            && !observed.driven.iter().any(|partition| schedule.had_outage(*partition));
+        if is_only_loaded { CONCURRENT_LATE_ROUNDS_MAX } else { CONCURRENT_ROUNDS_MAX }
+    }
+
     /// Starts the next repair round if one is due. Returns the delay before another round may
     /// start.
-    fn start_next_round(self: &Arc<Self>, driven_partitions: &[Partition]) -> Option<Duration> {
+    fn start_next_round(self: &Arc<Self>, observed: &ObservedState) -> Option<Duration> {
+        let (driven_partitions, rounds_max) = (&observed.driven, self.rounds_max(observed));
         let paused = self.paused.load(Ordering::Acquire) || !self.built.load(Ordering::Acquire);
-        if paused
-            || self.counters.rounds_in_progress.load(Ordering::Acquire) >= CONCURRENT_ROUNDS_MAX
-        {
+        if paused || self.counters.rounds_in_progress.load(Ordering::Acquire) >= rounds_max {
             return None;
         }
         let clock = &self.context().clock;
@@ -368,6 +381,8 @@ struct ObservedState {
     moving: BTreeSet<Partition>,
     /// The partitions whose rounds this node drives, as of the last survey.
     driven: Vec<Partition>,
+    /// Whether tombstones had been due for more than one repair interval at that survey.
+    are_purges_late: bool,
     /// The time of the next survey, or `None` if the layout or the live members have changed.
     next_survey: Option<Monotonic>,
 }
