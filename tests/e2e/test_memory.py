@@ -89,7 +89,7 @@ def test_two_thousand_slow_uploads_succeed_in_bounded_memory(new_cluster):
     count, body = 2_000, os.urandom(70_000)
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    node = new_cluster(3, more_config='[limits]\nmemory = "3GiB"\n').nodes[0]
+    node = new_cluster(3, more_config='[limits]\nmemory = "3GiB"\nrequest_deadline = "120s"\n').nodes[0]
     s3 = node.s3()
     s3.create_bucket(Bucket="slow")
     before, peers = node.rss_bytes(), []
@@ -100,8 +100,8 @@ def test_two_thousand_slow_uploads_succeed_in_bounded_memory(new_cluster):
             head = f"PUT {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\nContent-Length: {len(body)}\r\n"
             peer = stack.enter_context(socket.create_connection((url.hostname, url.port), timeout=60))
             peer.sendall(f"{head}Expect: 100-continue\r\n\r\n".encode())
-            assert b" 100 " in peer.recv(100), f"upload {len(peers)} was rejected"
             peers.append(peer)
+        assert sum(b" 100 " in peer.recv(100) for peer in peers) == count
         # The node holds all bodies at once, and then they all end together.
         for piece in (body[:30_000], body[30_000:-1], body[-1:]):
             for peer in peers:
@@ -111,7 +111,7 @@ def test_two_thousand_slow_uploads_succeed_in_bounded_memory(new_cluster):
     each = (watch.most[0] - before) // count
     print(f"most resident: {watch}, {each} bytes for each upload")
     assert not failures, (len(failures), failures[0])
-    assert each < 4 * len(body)
+    assert each < 3.5 * len(body)
     for number in range(0, count, 100):
         assert s3.get_object(Bucket="slow", Key=str(number))["Body"].read() == body
 
