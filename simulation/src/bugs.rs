@@ -511,7 +511,7 @@ pub const NAMED: &[Bug] = &[
     Bug {
         seconds: 30,
         ..test(
-            ("packer-pauses-per-member", "Each member of a pack waits for the pending commits."),
+            ("packer-pauses-per-member", "The packer pauses per member and swaps few at once."),
             ("costs", "saturation::every_backlog_stays_bounded_at_saturation"),
             "the packing backlog grows",
         )

@@ -27,13 +27,11 @@ use quorate_store::Family;
 use super::options;
 
 const NODES: u8 = 3;
+const WRITERS: usize = 24;
+const FSYNC: Duration = Duration::from_millis(200);
 const BODY_BYTES: usize = 16 << 10;
 /// The time between two samples. It shares no factor with the periods of the workers.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(1_700);
-
-pub(super) fn setting(name: &str, default: u64) -> u64 {
-    std::env::var(format!("SATURATION_{name}")).map_or(default, |it| it.parse().unwrap())
-}
 
 /// The requests that one writer repeats, each time with a new key.
 #[derive(Clone, Copy)]
@@ -66,12 +64,24 @@ enum Figure {
     Stored(Backlog),
     Reported(Backlog),
     PackNotes,
+    LiveBytes,
     /// The objects and values that will expire, whether or not a worker has scheduled them.
     Expiring,
     /// The requests since the previous sample.
     Requests,
     DelayMillis,
 }
+
+/// The highest mean of each figure, which is about twice its level when the workers keep up.
+const CEILINGS: [(Figure, u64); 7] = [
+    (Figure::Stored(Backlog::Garbage), 1_500),
+    (Figure::Stored(Backlog::Tombstones), 8_000),
+    (Figure::Stored(Backlog::Packing), 600),
+    (Figure::Stored(Backlog::Lifecycle), 150),
+    (Figure::Stored(Backlog::Outbox), 60),
+    (Figure::PackNotes, 2_400),
+    (Figure::Expiring, 500),
+];
 
 type Sample = BTreeMap<Figure, u64>;
 
@@ -87,12 +97,12 @@ struct Run {
 impl Run {
     async fn start() -> Self {
         let seconds = Duration::from_secs;
-        let (grace, lifecycle_day) = (seconds(setting("GRACE", 4)), seconds(8));
+        let (grace, lifecycle_day) = (seconds(4), seconds(8));
         let options = ClusterOptions {
             nodes: NODES,
             code: "2+1".parse().ok(),
             limits: CatalogLimits { inline_max: ByteCount(512), ..<_>::default() },
-            repair: RepairSettings { interval: seconds(5), purge_lag: seconds(setting("LAG", 10)) },
+            repair: RepairSettings { interval: seconds(5), purge_lag: seconds(10) },
             collection: GcSettings {
                 read_grace: grace,
                 read_grace_min: grace,
@@ -104,12 +114,10 @@ impl Run {
         let mut config = Config::default();
         config.packing.age = seconds(1);
         let (clusters, settings) = ([("busy", options)], (&config, WorldOptions::default()));
-        let deployment = Box::pin(Deployment::start(Seed(setting("SEED", 1)), &clusters, settings))
-            .await
-            .unwrap();
+        let deployment = Box::pin(Deployment::start(Seed(1), &clusters, settings)).await.unwrap();
         Box::pin(deployment.join(1)).await.unwrap();
         let (next_packed, requests, is_over) = <_>::default();
-        Self { deployment, packed_keys: keys_of_one_shard(20_000), next_packed, requests, is_over }
+        Self { deployment, packed_keys: keys_of_one_shard(5_000), next_packed, requests, is_over }
     }
 
     async fn create_buckets(&self) {
@@ -162,10 +170,7 @@ impl Run {
                 let number = self.next_packed.replace(self.next_packed.get() + 1);
                 self.send(client, "packed", put(self.packed_keys[number].as_str(), BODY_BYTES))
                     .await;
-                if let Some(old) = number
-                    .checked_sub(setting("DISTANCE", 300) as usize)
-                    .filter(|it| it.is_multiple_of(2))
-                {
+                if let Some(old) = number.checked_sub(100).filter(|it| it.is_multiple_of(2)) {
                     let delete = S3Request::new(Method::DELETE, self.packed_keys[old].as_str());
                     self.send(client, "packed", delete).await;
                 }
@@ -211,6 +216,7 @@ impl Run {
         let used: u64 = cluster.segment_disks(id).iter().map(SimDisk::used).sum();
         let live = node.blobs.segments().figures().live_bytes;
         add(Figure::Stored(Backlog::Compaction), used.saturating_sub(live));
+        add(Figure::LiveBytes, live);
         for status in node.catalog.pacer().backlogs() {
             add(Figure::Reported(status.backlog), status.size);
             add(Figure::DelayMillis, u64::try_from(status.write_delay.as_millis()).unwrap());
@@ -245,38 +251,71 @@ fn is_due(key: &[u8], now: u64) -> bool {
     rest.is_some_and(|rest| u64::from_be_bytes(*rest.first_chunk().unwrap()) < now)
 }
 
+/// Asserts that the backlogs are level. One that grows from the start is 60% higher in `late`.
+fn assert_bounded(early: &Sample, late: &Sample) {
+    for (figure, ceiling) in CEILINGS {
+        let (before, after) = (early[&figure], late[&figure]);
+        let limit = ceiling.min(before + before / 3 + 20);
+        assert!(after <= limit, "{figure:?} went from {before} to {after}");
+    }
+    // Compaction leaves a segment alone until half of it is dead.
+    assert!(late[&Figure::Stored(Backlog::Compaction)] < late[&Figure::LiveBytes]);
+    assert!(late[&Figure::Requests] >= 100, "the backlogs are level only because writers wait");
+}
+
+fn assert_reports_agree(sample: &Sample) {
+    // Only the first of three replicas reports packing, lifecycle and the outbox. Expiry reports
+    // mostly after it has worked, and compaction reports only the segments that are due.
+    for (backlog, percent) in [
+        (Backlog::Garbage, 75..=125),
+        (Backlog::Tombstones, 75..=125),
+        (Backlog::Packing, 18..=45),
+        (Backlog::Outbox, 18..=45),
+        (Backlog::Lifecycle, 4..=45),
+        (Backlog::Compaction, 10..=100),
+    ] {
+        let stored = sample[&Figure::Stored(backlog)];
+        let reported = sample[&Figure::Reported(backlog)];
+        assert!(
+            percent.contains(&(100 * reported / stored)),
+            "{backlog:?}: {reported} of {stored}"
+        );
+    }
+}
+
+fn assert_drained(sample: &Sample) {
+    for backlog in [Backlog::Garbage, Backlog::Lifecycle, Backlog::Outbox] {
+        assert_eq!(sample.get(&Figure::Stored(backlog)), None, "{backlog:?}");
+        assert_eq!(sample.get(&Figure::Reported(backlog)), Some(&0), "{backlog:?}");
+    }
+    // The bodies that do not fill a stripe remain.
+    let unpacked = sample.get(&Figure::Stored(Backlog::Packing)).copied().unwrap_or(0);
+    assert_eq!(sample[&Figure::Reported(Backlog::Packing)] * u64::from(NODES), unpacked);
+    assert_eq!(sample[&Figure::DelayMillis], 0);
+}
+
 #[test]
 fn every_backlog_stays_bounded_at_saturation() {
     let test = async {
         let run = Box::pin(Run::start()).await;
         Box::pin(run.create_buckets()).await;
-        let cluster = &run.deployment.clusters[0].cluster;
+        let (cluster, time) = (&run.deployment.clusters[0].cluster, run.deployment.time);
         for node in cluster.founders() {
-            cluster.set_speed(
-                node,
-                Volume::Metadata,
-                Speed::Slow(Duration::from_millis(setting("FSYNC", 150))),
-            );
+            cluster.set_speed(node, Volume::Metadata, Speed::Slow(FSYNC));
         }
         let observer = async {
-            let mut periods = Vec::new();
-            for _ in 0..setting("PERIODS", 3) {
-                periods.push(run.observe(setting("SAMPLES", 24)).await);
-            }
+            // The grace periods and the purge lag must pass before any backlog can be level.
+            time.sleep(Duration::from_secs(40)).await;
+            run.requests.set(0);
+            let (early, late) = (run.observe(20).await, run.observe(20).await);
+            assert_bounded(&early, &late);
+            assert_reports_agree(&late);
             run.is_over.set(true);
-            periods
         };
-        let writers =
-            join_all((0..setting("WRITERS", 64) as usize).map(|writer| run.run_writer(writer)));
-        let (periods, _) = join(observer, writers).await;
-        run.deployment.time.sleep(Duration::from_secs(setting("REST", 60))).await;
-        run.observe(1).await;
+        join(observer, join_all((0..WRITERS).map(|writer| run.run_writer(writer)))).await;
+        time.sleep(Duration::from_secs(60)).await;
+        assert_drained(&run.observe(1).await);
         assert_eq!(run.deployment.shut_down(), Vec::<String>::new());
-        periods
     };
-    let periods = simulate(Box::pin(test)).unwrap();
-    for (figure, before) in &periods[1] {
-        let after = periods[2][figure];
-        assert!(after <= before + before / 3 + 20, "{figure:?} grows from {before} to {after}");
-    }
+    simulate(Box::pin(test)).unwrap();
 }

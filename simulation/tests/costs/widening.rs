@@ -7,10 +7,9 @@ use quorate_catalog::{NewObject, WriteCondition};
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::SettingsChange;
 use quorate_simulation::body::ReadyBody;
-use quorate_simulation::cluster::{ClusterOptions, Speed, Volume};
+use quorate_simulation::cluster::ClusterOptions;
 use quorate_simulation::costs::Costs;
 
-use super::saturation::setting;
 use super::{TestCluster, assert_flat, cost_of, key, options, run};
 
 /// Adds coded buckets, and returns the cost of idling and of one status once they are wide.
@@ -43,15 +42,14 @@ fn idling_does_not_depend_on_the_number_of_wide_buckets() {
 
 #[test]
 fn no_put_fails_while_its_bucket_is_widened() {
-    run(ClusterOptions { nodes: 5, ..options() }, async |harness| {
+    run(ClusterOptions { nodes: 6, gateways: 1, ..options() }, async |harness| {
         let (cluster, bucket) = (&harness.cluster, harness.bucket("data", Level::Strong).await);
         harness.sleep(5).await;
-        // Unequal disks make the nodes adopt each layout at different times.
-        for (index, node) in (0..).zip(cluster.founders()) {
-            let fsync =
-                Duration::from_millis(setting("BASE", 20) + setting("STEP", 5) * index * index);
-            cluster.set_speed(node, Volume::Metadata, Speed::Slow(fsync));
-        }
+        // Node 4 receives each layout late, and the gateway always has requests in flight.
+        let (nodes, network) = (cluster.founders(), cluster.world().network());
+        let slow = |millis| network.usual_quality().slow(Duration::from_millis(millis));
+        nodes[..4].iter().for_each(|from| network.set_quality(*from, nodes[4], slow(300)));
+        nodes[..5].iter().for_each(|to| network.set_quality(nodes[5], *to, slow(40)));
         let is_wide = || {
             let layout = harness.node(0).topology.layout().unwrap();
             layout.range_count() > 0
@@ -59,9 +57,9 @@ fn no_put_fails_while_its_bucket_is_widened() {
                 && layout.course().goal.is_none()
         };
         let write = async |writer: u32| {
-            let (node, mut failures) = (harness.node(writer as usize % 5), Vec::new());
-            for number in (0..1_000).take_while(|_| !is_wide()) {
-                let (key, mut body) = (key(writer * 1_000 + number), ReadyBody::new(vec![7; 10]));
+            let (node, mut failures) = (harness.node(5), Vec::new());
+            for number in (0..5_000).take_while(|_| !is_wide()) {
+                let (key, mut body) = (key(writer * 5_000 + number), ReadyBody::new(vec![7; 10]));
                 let put = node.catalog.put_object(
                     &bucket,
                     key,
@@ -76,8 +74,7 @@ fn no_put_fails_while_its_bucket_is_widened() {
         let (node, change) = (harness.node(0), SettingsChange::Code("3+2".parse().unwrap()));
         let widen = Box::pin(node.registry().change_settings(&bucket, change));
 
-        let (failures, widened) =
-            join(join_all((0..setting("WRITERS", 20) as u32).map(write)), widen).await;
+        let (failures, widened) = join(join_all((0..6).map(write)), widen).await;
 
         assert!(widened.is_ok() && is_wide());
         assert_eq!(failures.concat(), Vec::<String>::new());

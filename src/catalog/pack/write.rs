@@ -255,7 +255,11 @@ impl Catalog {
         begun: HybridTime,
     ) -> Result<StorageAmount, CatalogError> {
         let mut moved = StorageAmount::default();
-        for members in sample_first(members) {
+        let groups: Vec<&[PackMember]> = match has_bug("packer-pauses-per-member") {
+            true => members.chunks(SAMPLED_MEMBERS).collect(),
+            false => sample_first(members),
+        };
+        for members in groups {
             // A plan that removes nodes waits only briefly for references to extents that it makes
             // too wide.
             let placements = self.classes.placements(&*self.coordinator.layout()?);
