@@ -86,7 +86,10 @@ class Processes(contextlib.ExitStack):
     def start(self, *command, **environment):
         log = self.enter_context(open(self.folder / f"log-{len(self.pids)}", "wb"))
         environment = {"PATH": os.environ["PATH"], "HOME": str(self.folder), **environment}
-        process = subprocess.Popen(command, cwd=self.folder, env=environment, stdout=log, stderr=log)
+        # Linux can divide CPU time by session, and each of Quorate's nodes has its own.
+        process = subprocess.Popen(
+            command, cwd=self.folder, env=environment, stdout=log, stderr=log, start_new_session=True
+        )
         self.callback(process.wait)
         self.callback(process.kill)
         self.pids.append(process.pid)
@@ -97,11 +100,12 @@ def local_pids():
 
 
 @contextlib.contextmanager
-def quorate(program, nodes=3, configuration="", of_peer=""):
+def quorate(program, nodes=3, configuration="", of_peer="", of_cluster=""):
     """Three copies, each synced, at level `strong`; unless the configuration says something else."""
     if (ROOT / ".local").exists():
         raise SystemExit("there is a local cluster already; it would distort the figures: make cluster-clean")
     environment = {**os.environ, "QUORATE_BIN": str(program), "MORE_CONFIG": configuration, "MORE_PEER_CONFIG": of_peer}
+    environment["MORE_CLUSTER_CONFIG"] = of_cluster
     try:
         output(CLUSTER, "start", str(nodes), env=environment)
         said = dict(re.findall(r"export (\w+)=(.*)", (ROOT / ".local" / "cluster.env").read_text()))

@@ -129,7 +129,7 @@ class Driver:
         for problem in load["damage"] + verification["damage"]:
             log(problem)
         version = self.cluster.running.version or rivals.packaged_version(name)
-        return Run(version, options.objects, load, verification, during, after, left)
+        return Run(version, load, verification, during, after, left)
 
 
 def describe(options: argparse.Namespace) -> str:
@@ -144,7 +144,7 @@ def describe(options: argparse.Namespace) -> str:
 
 def present(runs: dict[str, Run], failed: list[str], options: argparse.Namespace) -> None:
     failures = "".join(f" The run of {it} failed and is left out." for it in failed)
-    summary = f"{describe(options)}{failures} {results.comparison(runs)}"
+    summary = f"{describe(options)}{failures} {'' if options.rate else results.comparison(runs)}"
     paragraphs = [pages.wrap(summary), results.table(runs, results.ALL_ROWS)]
     print("\n\n".join(paragraphs))
     (options.output / "sustained.svg").write_text(results.draw(runs))
@@ -190,7 +190,7 @@ def main() -> None:
     others = [it for it in stores.RIVALS if it in options.contenders]
     rivals.install(others)
     contenders.enter_own_network(ETHERNET_MTU)
-    # Quorate's nodes would otherwise outlive this script.
+    # The servers would otherwise outlive this script.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     starts = {
         f"Quorate ({program})" if index else "Quorate": stores.quorate(program, options.grace)

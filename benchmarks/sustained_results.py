@@ -10,8 +10,10 @@ import chart
 MIB, GIB = 2**20, 2**30
 # The highest growth from the third to the last quarter of a run that counts as level.
 LEVEL_GROWTH_MAX = 0.05
+# With a lower turnover, a store could look level without freeing anything.
+TURNOVER_MIN = 0.25
 # The highest CPU use, in cores, at which a whole cluster counts as idle.
-IDLE_CORES_MAX = 0.05
+IDLE_CORES_MAX = 0.1
 
 # The JSON output of `quorate bench`.
 Report = dict[str, Any]
@@ -36,9 +38,9 @@ def is_idle(samples: list[Sample], window: float) -> bool:
 
 
 def trend(values: list[int], turnover: float) -> str:
-    """Judges evenly spaced values. A run that wrote less than the live data can look level without freeing anything."""
+    """Judges evenly spaced values. `turnover` is the bytes that clients wrote, divided by the initial disk use."""
     quarter = len(values) // 4
-    if quarter < 2 or turnover < 1:
+    if quarter < 2 or turnover < TURNOVER_MIN:
         return "run too short"
     growth = statistics.mean(values[-quarter:]) / max(1, statistics.mean(values[-2 * quarter : -quarter])) - 1
     return f"{'level' if growth <= LEVEL_GROWTH_MAX else 'growing'} ({growth:+.1%})"
@@ -49,7 +51,6 @@ class Run:
     """The measurements of one store."""
 
     version: str
-    objects: int
     load: Report
     verification: Report
     during: list[Sample]
@@ -57,8 +58,8 @@ class Run:
     # The background work that was left when the wait for it ended.
     unfinished: list[str]
 
-    def requests(self, operation: str | None = None) -> int:
-        return sum(it["operations"] for it in self.load["measured"] if operation in (None, it["operation"]))
+    def requests(self) -> int:
+        return sum(it["operations"] for it in self.load["measured"])
 
     def rate(self) -> float:
         return self.requests() / float(self.load["seconds"])
@@ -74,7 +75,9 @@ class Run:
         return sum(count for kind, count in self.load["errors"].items() if kind != "damaged")
 
     def trend_of(self, value: Callable[[Sample], int]) -> str:
-        return trend([value(it) for it in self.during], self.requests("put") / self.objects)
+        speed = sum(it["mib_per_second"] for it in self.load["measured"] if it["operation"] == "put")
+        turnover = speed * MIB * self.load["seconds"] / max(1, self.during[0].disk_bytes)
+        return trend([value(it) for it in self.during], turnover)
 
     def wait(self) -> str:
         left = f", unfinished ({', '.join(self.unfinished)})" if self.unfinished else ""

@@ -68,7 +68,9 @@ def quorate(program: Path, grace: int) -> Iterator[Cluster]:
         with opener.open(f"http://127.0.0.1:{9001 + 10 * node}/metrics", timeout=60) as response:
             return backlogs_in(response.read().decode())
 
-    with contenders.quorate(program, 3, QUORATE_CONFIGURATION.format(grace=grace, deadline=grace // 2)) as running:
+    configuration = QUORATE_CONFIGURATION.format(grace=grace, deadline=grace // 2)
+    # Repair compares every partition in each interval. With the default of 1,024, it would never pause.
+    with contenders.quorate(program, 3, configuration, of_cluster="partitions = 16") as running:
         disk = functools.partial(allocated_bytes, running.directory)
         yield Cluster(running, disk, lambda: {name for node in range(3) for name in backlogs_of(node)})
 

@@ -64,7 +64,7 @@ healthy() {
 }
 
 # Writes the configuration of node $1 of $2, in the zone of node $3 if that is given. MORE_CONFIG is added to it,
-# and MORE_PEER_CONFIG to its section [peer].
+# MORE_CLUSTER_CONFIG to its section [cluster], and MORE_PEER_CONFIG to its section [peer].
 configure() {
     local i=$1 n=$2 dir peers="" j zones=(a b c) zone
     zone="zone = \"zone-${zones[$(((i - 1) % 3))]}\""
@@ -85,6 +85,7 @@ data_dir = "$dir/data"
 [cluster]
 secret_file = "$LOCAL/secret"
 peers = [${peers%, }]
+${MORE_CLUSTER_CONFIG:-}
 
 [peer]
 listen = "127.0.0.1:$(port "$i" 2)"

@@ -28,14 +28,14 @@ def run(requests, later_cpu_seconds, unfinished=()):
     """Returns a run that used ten CPU seconds during its load."""
     load = {
         "seconds": 10,
-        "measured": [{"operation": "put", "operations": requests}],
+        "measured": [{"operation": "put", "operations": requests, "mib_per_second": 50}],
         "errors": {"503 SlowDown": 2, "damaged": 1},
         "latency_ms": {"p99": 7},
         "client": {"cpu_us_per_operation": 30},
         "timeline": [{"seconds": 10, "operations_per_second": requests / 10, "p99_ms": 7}],
     }
     during, after = [sample(it, 50 + it) for it in range(11)], [sample(40, 60 + later_cpu_seconds)]
-    return results.Run("1.0", 100, load, {"errors": {"damaged": 3}}, during, after, list(unfinished))
+    return results.Run("1.0", load, {"errors": {"damaged": 3}}, during, after, list(unfinished))
 
 
 @pytest.mark.parametrize(("values", "turnover", "verdict"), [
