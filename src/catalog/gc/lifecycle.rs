@@ -233,13 +233,10 @@ impl GarbageCollector {
                 self.catalog.rest(Pace::of(Backlog::Lifecycle), started).await;
             }
         }
-        for group in uploads.chunks(CONCURRENT_KEYS) {
-            let group: Vec<_> = group.iter().filter(|keys| !obstacles.blocks(keys)).collect();
-            let aborts: Vec<_> =
-                group.iter().map(|keys| self.abort_incomplete_uploads(bucket, keys, day)).collect();
-            let results = join_all(aborts).await;
-            for (keys, aborted) in group.into_iter().zip(results) {
-                obstacles.record(keys, aborted);
+        for keys in uploads {
+            if !obstacles.blocks(&keys) {
+                let aborted = self.abort_incomplete_uploads(bucket, &keys, day).await;
+                obstacles.record(&keys, aborted);
             }
         }
     }
