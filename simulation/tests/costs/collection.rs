@@ -64,24 +64,28 @@ async fn queue_all_extents(harness: &TestCluster) {
 }
 
 #[test]
-fn one_replica_frees_many_extents_with_few_messages() {
-    const OBJECTS: u32 = 600;
-    run(ClusterOptions { partitions: 64, ..options(5) }, async |harness| {
-        let bucket = harness.bucket("data", Level::Strong).await;
-        harness.put(&bucket, 0..OBJECTS, BYTES).await;
-        harness.put(&bucket, 0..OBJECTS, BYTES).await;
-        harness.sleep(10).await;
-        let queued = rows(harness, 0, Family::Unrefs).len() as u64;
-        assert_eq!((garbage(harness).size, garbage(harness).age), (queued, Duration::ZERO));
-        assert_eq!(count(harness, Family::Unrefs), 3 * OBJECTS as usize);
+fn many_extents_are_freed_with_few_messages() {
+    const OBJECTS: u32 = 400;
+    let [without, with] = [0, OBJECTS].map(|replaced| {
+        run(ClusterOptions { partitions: 64, ..options(5) }, async |harness| {
+            let bucket = harness.bucket("data", Level::Strong).await;
+            harness.put(&bucket, 0..OBJECTS, BYTES).await;
+            harness.put(&bucket, 0..replaced, BYTES).await;
+            harness.sleep(10).await;
+            let queued = rows(harness, 0, Family::Unrefs).len() as u64;
+            assert_eq!((garbage(harness).size, garbage(harness).age), (queued, Duration::ZERO));
+            assert_eq!(count(harness, Family::Unrefs), 3 * replaced as usize);
 
-        let cost = cost_of(harness.sleep(COLLECTION)).await.of("collector");
+            let cost = cost_of(harness.sleep(COLLECTION)).await;
 
-        let left = [Family::Unrefs, Family::Extents].map(|it| count(harness, it));
-        assert_eq!((left, garbage(harness).size), ([0, 3 * OBJECTS as usize], 0));
-        assert!((1..u64::from(OBJECTS) / 3).contains(&cost.messages), "{cost:?}");
-        assert_readable(harness, &bucket, 0, BYTES).await;
+            let left = [Family::Unrefs, Family::Extents].map(|it| count(harness, it));
+            assert_eq!((left, garbage(harness).size), ([0, 3 * OBJECTS as usize], 0));
+            assert_readable(harness, &bucket, 0, BYTES).await;
+            cost.total.messages
+        })
     });
+    // Single requests take at least twelve messages for each extent.
+    assert!(with < without + 2 * u64::from(OBJECTS), "{with} messages instead of {without}");
 }
 
 #[test]
