@@ -66,7 +66,7 @@ def test_constants_match_the_code() -> None:
 
     for name in ("FETCHES_PER_DISK", "FETCHES_MIN", "FETCHES_MAX"):
         assert f"const {name}: usize = {MODULE[name]};" in code
-    assert f"const REBUILD_STRIPES: u32 = {MODULE['REBUILD_STRIPES']};" in code
+    assert f"const STRIPES_MAX: u32 = {MODULE['REBUILD_STRIPES']};" in code
     assert f"const IN_FLIGHT_KIB_MAX: u32 = {MODULE['IN_FLIGHT_KIB_MAX'] >> 10} << 10;" in code
     assert f"const RATE_PER_FETCH: ByteCount = ByteCount::mib({MODULE['RATE_PER_FETCH'] >> 20});" in code
     assert f"const DEFAULT_RATE_WITH_CLIENTS: ByteCount = ByteCount::mib({Inputs().fetch_mib});" in code
