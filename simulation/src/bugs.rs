@@ -292,7 +292,7 @@ pub const NAMED: &[Bug] = &[
     ),
     sites(
         ("wait-trusts-first-read", "A waiting read ignores failed polls."),
-        8,
+        10,
         "I14: 304 after a change",
     ),
     test(

@@ -170,7 +170,7 @@ pub const TABLE: &[Entry] = &[
     ),
     seeds(
         Mutation::CountRebuilding,
-        ("set", 156, 215, 20),
+        ("set", 164, 223, 20),
         2,
         "I2: an acknowledged element is not listed",
     ),
@@ -374,7 +374,7 @@ pub const TABLE: &[Entry] = &[
     ),
     seeds(
         Mutation::UnknownIsFailed,
-        ("strong", 21, 80, 20),
+        ("strong", 22, 81, 20),
         12,
         "I2: the history is not linearizable",
     ),
