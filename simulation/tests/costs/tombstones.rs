@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::{join_all, select};
-use quorate_base::env::{Backlog, BacklogStatus};
+use quorate_base::env::{Backlog, BacklogStatus, Monotonic};
 use quorate_catalog::{ListEntry, ListObjects};
 use quorate_cluster::tables::{Level, RepairSettings};
 use quorate_registry::BucketRecord;
@@ -27,7 +27,10 @@ fn stored_objects(harness: &TestCluster) -> u64 {
 
 fn observe_latency(harness: &TestCluster, millis: u64) {
     for node in [0, 1, 2].map(|index| harness.node(index)) {
-        node.coordinator.replica().pacer().observe_read(Duration::from_millis(millis));
+        let Monotonic(now) = node.coordinator.context().clock.monotonic();
+        let started = Monotonic(now.saturating_sub(Duration::from_millis(millis)));
+        // The samples must outweigh those of the real writes.
+        (0..32).for_each(|_| node.coordinator.replica().pacer().observe_write(started));
     }
 }
 
@@ -37,7 +40,7 @@ fn purges_keep_up_with_deletions_while_clients_are_overloaded() {
     const DELETIONS_PER_SECOND_MAX: u64 = 40;
     run(ClusterOptions { partitions: 16, repair: FAST_PURGES, ..options() }, async |harness| {
         let bucket = &harness.bucket("churned", Level::Strong).await;
-        (0..16).for_each(|_| observe_latency(harness, 1));
+        observe_latency(harness, 1);
         let client = |first: u32| async move {
             for number in (first..u32::MAX).step_by(CLIENTS as usize) {
                 harness.put(bucket, number..number + 1, 1).await;
