@@ -265,7 +265,7 @@ pub const TABLE: &[Entry] = &[
     ),
     seeds(
         Mutation::NewcomerCounts,
-        ("successors", 7, 66, 20),
+        ("successors", 18, 77, 20),
         30,
         "I2: an acknowledged element is not listed",
     ),
