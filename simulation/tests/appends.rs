@@ -20,6 +20,7 @@ use quorate_simulation::cluster::{Cluster, ClusterOptions};
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::scenario::packs::keys_of_one_shard;
 use quorate_simulation::world::{World, WorldOptions, simulate};
+use quorate_store::{Batch, Family};
 use tokio::sync::oneshot;
 
 const GRACE_SECONDS: u64 = 60;
@@ -268,6 +269,32 @@ fn the_read_grace_period_starts_when_the_last_manifest_is_dropped() {
 
         assert!(contents(&reader).await == expected);
         harness.wait_until_all_space_is_freed().await;
+    });
+}
+
+#[test]
+fn a_late_replica_drops_the_entry_of_a_manifest_whose_tombstone_is_purged() {
+    run(1, ClusterOptions::default(), async |harness| {
+        let (cluster, late, mut entries) = (&harness.cluster, World::node_id(1), Batch::new());
+        let count = |family: Family| cluster.rows(late).keys().filter(|it| it.0 == family).count();
+        harness.grow_manifest().await;
+        harness.delete().await;
+        harness.sleep_seconds(1).await;
+        for ((family, key), value) in
+            cluster.rows(late).iter().filter(|it| it.0.0 == Family::Unrefs)
+        {
+            entries.put(*family, key.to_vec(), value.to_vec());
+        }
+        harness.sleep_seconds(5 * GRACE_SECONDS).await;
+        assert_eq!([Family::Unrefs, Family::ExtentRows].map(count), [0, 0]);
+
+        harness.node(1).coordinator.replica().rows().commit(entries).await.unwrap();
+        assert!(count(Family::Unrefs) > 0);
+        cluster.crash(late);
+        cluster.start(late);
+        harness.sleep_seconds(2 * GRACE_SECONDS).await;
+
+        assert_eq!(count(Family::Unrefs), 0);
     });
 }
 

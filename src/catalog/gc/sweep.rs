@@ -17,7 +17,7 @@ use quorate_base::codec::{decode_format, encode_format};
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::{log, metrics, probe};
 use quorate_base::types::ExtentId;
-use quorate_blob::{ExtentRow, ExtentState, ObjectName, extent_row};
+use quorate_blob::{ExtentRef, ExtentRow, ExtentState, ObjectName, extent_row};
 use quorate_cluster::tables::{Level, ReadDetail, ReplicationError, RowBatch, RowKey};
 use quorate_store::{Batch, Family, RowUpdate};
 
@@ -166,7 +166,7 @@ impl GarbageCollector {
         let manifests: Vec<_> = due.manifests().filter(|it| !referenced.contains(&it.id)).collect();
         for manifest in manifests {
             let mut contents = Vec::new();
-            for extent in Box::pin(load_manifest(&self.catalog.blobs, &[manifest], due.n)).await? {
+            for extent in Box::pin(self.contents_of(due, manifest)).await? {
                 let candidate = Candidate { extent, role: ExtentRole::Standalone };
                 if !referenced.contains(&extent.id)
                     && !Box::pin(self.is_freed(due, &candidate)).await?
@@ -179,6 +179,23 @@ impl GarbageCollector {
             }
         }
         Ok(Some(due.extents().filter(|it| !referenced.contains(&it.extent.id)).collect()))
+    }
+
+    /// Returns the extents that an unreferenced manifest lists. If neither its data nor a row exists,
+    /// another replica has freed it with those extents, and its tombstone has been purged since.
+    async fn contents_of(
+        &self,
+        due: &DueEntries,
+        extent: ExtentRef,
+    ) -> Result<Vec<ExtentRef>, CatalogError> {
+        let error = match load_manifest(&self.catalog.blobs, &[extent], due.n).await {
+            Ok(contents) => return Ok(contents),
+            Err(error) => error,
+        };
+        let row = row_of(&due.object, &Candidate { extent, role: ExtentRole::Manifest });
+        let (coordinator, n) = (&self.catalog.coordinator, extent.owners(due.n));
+        let read = coordinator.read(&row, n, Level::All, ReadDetail::Record).await?;
+        if read.record.is_none() { Ok(Vec::new()) } else { Err(error) }
     }
 
     /// Processes an entry that names an upload or a version.
