@@ -372,6 +372,11 @@ pub const NAMED: &[Bug] = &[
         "a returning site is locked out",
     ),
     test(
+        ("dead-endpoint-hides-wrong-key", "A call reports only the error of its last endpoint."),
+        ("strong", "site_registry::new_site_key_reaches_a_site_with_a_dead_endpoint"),
+        "a site with one dead node is locked out",
+    ),
+    test(
         (
             "origin-listing-assumed-sorted",
             "A client's listing assumes that the origin lists in byte order.",

@@ -62,6 +62,11 @@ impl Outbound for Port {
     ) -> Result<Response<OutboundBody>, TransportError> {
         let (Self(network, from), (head, body)) = (self, request.into_parts());
         let (to, route) = (head.uri.host().unwrap(), head.uri.path().rsplit('/').next().unwrap());
+        match to {
+            "refusing" => return Err(TransportError::Unreached("the port is closed".to_owned())),
+            "silent" => return std::future::pending().await,
+            _ => {}
+        }
         let (site, node) = network.sites.lock()[to].clone();
         let is_unreliable = network.is_unreliable.load(Ordering::Relaxed);
         let fate = if is_unreliable { node.environment().entropy.below(12) } else { u64::MAX };
@@ -347,6 +352,25 @@ fn removal_replaces_the_site_key_at_a_site_that_was_down() {
         assert_ne!(site_key(&network, "b"), exposed);
         assert!(!network.site("c").is_active());
     });
+}
+
+#[test]
+fn new_site_key_reaches_a_site_with_a_dead_endpoint() {
+    for dead in ["http://refusing", "http://silent"] {
+        with_sites(1, |network| async move {
+            let (exposed, mut address) = (site_key(&network, "c"), address("b"));
+            address.endpoints.push(dead.to_owned());
+            Box::pin(network.site("a").update(address)).await.unwrap();
+            network.start_workers();
+            network.sleep(8_000).await;
+
+            Box::pin(network.site("a").remove("c", Removal::Safe)).await.unwrap();
+            network.sleep(10_000).await;
+
+            assert_ne!(site_key(&network, "b"), exposed, "{dead}");
+            network.insert("b", 1).await.unwrap();
+        });
+    }
 }
 
 #[test]

@@ -22,6 +22,7 @@ use serde_bytes::ByteBuf;
 
 use quorate_access::audit;
 use quorate_base::codec::{decode_message, encode_message};
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{deadline_in, metrics, timeout_at};
 use quorate_cluster::tables::Outcome;
 use quorate_network::client::TransportError;
@@ -284,6 +285,7 @@ impl Sites {
     ) -> Result<R, SiteError> {
         let (message, deadline) = (encode_message(&request)?, deadline_in(self.clock(), timeout));
         let mut result = Err(peer.unreachable(Outcome::None, "it has no endpoint".to_owned()));
+        let mut wrong_key = None;
         for endpoint in self.endpoints(peer.site) {
             let call = Box::pin(self.call_endpoint((peer, endpoint), route, &message, timeout));
             result = timeout_at(self.clock(), deadline, call).await.unwrap_or_else(|| {
@@ -294,7 +296,15 @@ impl Sites {
             if !is_unsent(error) {
                 break;
             }
+            if error.is_wrong_key() && !has_bug("dead-endpoint-hides-wrong-key") {
+                wrong_key = Some(error.clone());
+            }
         }
+        // The caller tries another key after this rejection, so a dead endpoint must not hide it. Only
+        // a status exchange, which is idempotent, may drop an unknown outcome in its favor.
+        let result = result.map_err(|last| {
+            wrong_key.filter(|_| route == STATUS_ROUTE || is_unsent(&last)).unwrap_or(last)
+        });
         let label = if result.is_ok() { "ok" } else { "failed" };
         CALLS.with_label_values(&[peer.site.name.as_str(), label]).inc();
         let reply = decode_message::<Result<ByteBuf, SiteError>>(&result?)??;
