@@ -223,8 +223,16 @@ impl GrayRound<'_> {
         self.under_load(async {
             // The first write discovers the slow node, and must then replace its fragments by replicas.
             let rewrite = self.run.plan.code.map_or(Duration::ZERO, |_| REWRITE_ALLOWANCE);
-            requests::check_pace("the first PUT", usual + rewrite, self.put_large_object().await?)?;
-            requests::check_pace("a later PUT", usual, self.put_large_object().await?)
+            let (first, mut later) =
+                (self.put_large_object().await?, self.put_large_object().await?);
+            requests::check_pace("the first PUT", usual + rewrite, first)?;
+            let check_later = |taken| requests::check_pace("a later PUT", usual, taken);
+            // A write that never waited had no fragment on that node, so the next one discovers it.
+            if first <= usual * 3 / 2 && check_later(later).is_err() {
+                requests::check_pace("the second PUT", usual + rewrite, later)?;
+                later = self.put_large_object().await?;
+            }
+            check_later(later)
         })
         .await
     }
