@@ -38,7 +38,9 @@ pub const SUPPORTS_STORAGE_FEATURES: &str = "kept";
 pub const REVISION: &str = "revision";
 /// The feature revision of this release. Raise it for a feature that older members would ignore or
 /// misread.
-pub const CURRENT_REVISION: u32 = SUSTAINED_LOAD_REVISION;
+pub const CURRENT_REVISION: u32 = VERIFIED_COPY_REVISION;
+/// The revision in which backups and site copies verify and repair their bodies.
+pub const VERIFIED_COPY_REVISION: u32 = 11;
 /// The revision that introduced the batches, streams and indexes that keep up with sustained load.
 pub const SUSTAINED_LOAD_REVISION: u32 = 10;
 /// The revision that tolerates a member with a wrong clock, a rolled-back or hung disk, or a slow link.
