@@ -418,9 +418,12 @@ pub mod topology {
 /// Exports of [`quorate_sync::bucket_replication`].
 pub mod bucket_replication {
     pub use quorate_sync::bucket_replication::{
-        BackfillProgress, ReplicaComparison, ReplicaDifference, ReplicaMismatch,
-        ReplicaVerification, ReplicationMode, ReplicationReport, ReplicationState, Replicator,
-        ReplicatorError, ResyncRequest, VerifyReplicasRequest, backfill_worker,
+        BackfillProgress, ReplicaDifference, ReplicaMismatch, ReplicationMode, Replicator,
+        ReplicatorError, ResyncRequest, backfill_worker,
+    };
+    pub use quorate_sync::compat::replication::{
+        ReplicaComparison, ReplicaVerification, ReplicationReport, ReplicationState,
+        VerifyReplicasRequest,
     };
 
     /// Exports of [`quorate_sync::bucket_replication::exact`].
@@ -453,14 +456,16 @@ pub mod import {
 
 /// Exports of [`quorate_sync::sites`].
 pub mod sites {
-    pub use quorate_sync::sites::{
-        AddSite, BucketFailover, BucketPlacement, ClientApi, Conflict, ConflictAction,
-        ConflictKind, ConflictReport, CopiesReport, CopyComparison, CopyState, CopyStatus,
-        DifferingKey, FailoverReport, FailoverRequest, Forwarded, FreezeStatus, PlacementError,
-        PlacementProblem, Placements, Removal, RequestClass, RoutedRequest, SITE_HEADER,
-        SetPlacementRequest, Site, SiteAddress, SiteError, SiteList, SiteReport, SiteRequest,
-        Sites, SitesReport, SwitchKind, SwitchReport, SwitchRequest, UsageSource,
+    pub use quorate_sync::compat::sites::{
+        BucketPlacement, CopiesReport, CopyComparison, CopyStatus, SwitchReport,
         VerifyCopiesRequest,
+    };
+    pub use quorate_sync::sites::{
+        AddSite, BucketFailover, ClientApi, Conflict, ConflictAction, ConflictKind, ConflictReport,
+        CopyState, DifferingKey, FailoverReport, FailoverRequest, Forwarded, FreezeStatus,
+        PlacementError, PlacementProblem, Placements, Removal, RequestClass, RoutedRequest,
+        SITE_HEADER, SetPlacementRequest, Site, SiteAddress, SiteError, SiteList, SiteReport,
+        SiteRequest, Sites, SitesReport, SwitchKind, SwitchRequest, UsageSource,
     };
 }
 

@@ -50,6 +50,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("node", 11),
     ("cli", 12),
     ("main.rs", 13),
+    ("sync/compat", 13),
 ];
 
 /// Directories that have sublayers, listed lowest first.

@@ -68,9 +68,11 @@ impl Pair {
                 mode: None,
                 stale_reads: None,
             };
-            east.command(|node| async move { node.placements().configure(BUCKET, request).await })
-                .await
-                .unwrap();
+            east.command(|node| async move {
+                node.placements().configure_placement(BUCKET, request).await
+            })
+            .await
+            .unwrap();
         } else {
             send(&west, S3Request::bucket(Method::PUT)).await;
         }
@@ -107,7 +109,7 @@ impl Pair {
 
     async fn has_caught_up(&self) -> bool {
         let services = self.east.services().unwrap();
-        let report = Box::pin(services.replicator().unwrap().status(None)).await.unwrap();
+        let report = Box::pin(services.replicator().unwrap().report(None)).await.unwrap();
         report.replications[0].caught_up
     }
 

@@ -59,9 +59,11 @@ impl Sites {
         if names.len() > 1 {
             let copies = Some(names[1..].iter().map(ToString::to_string).collect());
             let request = SetPlacementRequest { copies, mode: Some(mode), stale_reads: Some(true) };
-            home.command(|node| async move { node.placements().configure(BUCKET, request).await })
-                .await
-                .unwrap();
+            home.command(|node| async move {
+                node.placements().configure_placement(BUCKET, request).await
+            })
+            .await
+            .unwrap();
             sites.sleep(8).await;
         }
         sites
@@ -317,7 +319,9 @@ fn resync_keeps_an_expired_object_in_a_plain_backup() {
         send(&all[0], S3Request::bucket(Method::DELETE).query("lifecycle", "")).await;
 
         let services = all[0].services().unwrap();
-        Box::pin(services.replicator().unwrap().resync(BUCKET, &<_>::default())).await.unwrap();
+        Box::pin(services.replicator().unwrap().start_resync(BUCKET, &<_>::default()))
+            .await
+            .unwrap();
         sites.sleep(5).await;
 
         assert_eq!(all[0].client(0).s3("replica", object(Method::GET)).await.unwrap().body, "kept");
@@ -406,7 +410,7 @@ fn backup_has_not_caught_up_while_a_writing_site_is_silent() {
             sites.sleep(5).await;
             let (placements, replicator) =
                 (services.node().placements(), services.replicator().unwrap());
-            Box::pin(placements.replication_status(replicator, None)).await.unwrap().replications[0]
+            Box::pin(placements.replication_report(replicator, None)).await.unwrap().replications[0]
                 .caught_up
         };
         assert!(has_caught_up().await);
@@ -501,7 +505,7 @@ fn interrupted_move_thaws_after_the_former_home_has_left() {
             compare_first: false,
         };
         let moving = all[1].command(|node| async move {
-            node.placements().switch(BUCKET, SwitchKind::Move, request).await
+            node.placements().switch_home(BUCKET, SwitchKind::Move, request).await
         });
         let crash = async {
             while placement().home != "west" {

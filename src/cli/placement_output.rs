@@ -7,24 +7,21 @@ use http::Uri;
 
 use quorate_base::types::{ByteCount, counted};
 use quorate_sync::sites::{
-    BucketPlacement, ConflictReport, CopiesReport, CopyState, CopyStatus, FailoverReport,
+    BucketPlacement, ConflictReport, CopiesReport, CopyCondition, CopyStatus, FailoverReport,
 };
 
 use super::table::{Table, format_duration, format_time, or_dash};
 
-/// The lag in milliseconds from which a copy is shown as behind.
-const BEHIND_MS: u64 = 15_000;
-
-/// Returns the state of a copy, which is `ready` only if the sites have just confirmed that.
-fn state_name(copy: &CopyStatus) -> &'static str {
-    let is_reported = copy.pending.and(copy.pending_to_home).and(copy.lag_ms).is_some();
-    match copy.state {
-        CopyState::Ready if !is_reported => "unknown",
-        CopyState::Ready if copy.error.is_some() || copy.lag_ms >= Some(BEHIND_MS) => "behind",
-        CopyState::Filling => "filling",
-        CopyState::Ready => "ready",
-        CopyState::Failed => "failed",
-        CopyState::Removing => "removing",
+const fn state_name(copy: &CopyStatus) -> &'static str {
+    match copy.condition {
+        CopyCondition::Ready => "ready",
+        CopyCondition::Behind => "behind",
+        CopyCondition::Differs => "differs",
+        CopyCondition::Damaged => "damaged",
+        CopyCondition::Filling => "filling",
+        CopyCondition::Failed => "failed",
+        CopyCondition::Removing => "removing",
+        CopyCondition::Unknown | CopyCondition::Other => "unknown",
     }
 }
 

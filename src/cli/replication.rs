@@ -8,10 +8,9 @@ use clap::Subcommand;
 use quorate_admin::admin_api::endpoints;
 use quorate_base::env::{Clock as _, OsClock};
 use quorate_base::types::{ExponentialBackoff, counted};
-use quorate_sync::bucket_replication::exact::ENTRIES_LEFT_OUT;
 use quorate_sync::bucket_replication::{
-    CHANGES_LEFT_OUT, ReplicaComparison, ReplicaMismatch, ReplicaVerification, ReplicationMode,
-    ReplicationReport, ReplicationState, ResyncRequest, UNRECEIVED_WRITES, VerifyReplicasRequest,
+    ReplicaComparison, ReplicaMismatch, ReplicaVerification, ReplicationCondition, ReplicationMode,
+    ReplicationReport, ReplicationState, ResyncRequest, VerifyReplicasRequest,
 };
 
 use super::OutputFormat;
@@ -102,33 +101,23 @@ const fn mode_name(mode: ReplicationMode) -> &'static str {
     }
 }
 
-/// Returns whether an error only says that the target lacks the key-value entries.
-fn is_left_out(error: &str) -> bool {
-    error.starts_with(ENTRIES_LEFT_OUT)
-}
-
-/// Returns whether an error is about changes that are not retried.
-fn is_incomplete(error: &str) -> bool {
-    error.starts_with(CHANGES_LEFT_OUT)
-}
-
-/// Returns whether an error only says that another site is silent.
-fn is_unknown(error: &str) -> bool {
-    error.ends_with(UNRECEIVED_WRITES)
-}
-
 fn describe_state(state: &ReplicationState) -> String {
+    let name = match state.condition {
+        ReplicationCondition::CaughtUp => "caught up",
+        ReplicationCondition::Replicating => "replicating",
+        ReplicationCondition::Backfilling => "backfilling",
+        ReplicationCondition::Disabled => "disabled",
+        ReplicationCondition::Failing => "failing",
+        ReplicationCondition::Incomplete => "incomplete",
+        ReplicationCondition::ObjectsOnly => "objects only",
+        ReplicationCondition::Damaged => "damaged",
+        ReplicationCondition::Unknown | ReplicationCondition::Other => "unknown",
+    };
     match &state.backfill {
         Some(backfill) => {
-            format!("backfill: {} scanned, {} queued", backfill.scanned, backfill.queued)
+            format!("{name}: {} scanned, {} queued", backfill.scanned, backfill.queued)
         }
-        None if state.last_error.as_deref().is_some_and(is_left_out) => "objects only".to_owned(),
-        None if state.last_error.as_deref().is_some_and(is_incomplete) => "incomplete".to_owned(),
-        None if state.last_error.as_deref().is_some_and(is_unknown) => "unknown".to_owned(),
-        None if state.last_error.is_some() => "failing".to_owned(),
-        None if state.rules == 0 => "disabled".to_owned(),
-        None if state.caught_up => "caught up".to_owned(),
-        None => "replicating".to_owned(),
+        None => name.to_owned(),
     }
 }
 
@@ -149,18 +138,10 @@ fn render_status(report: &ReplicationReport) -> String {
             format_duration(state.lag_seconds),
             describe_state(state),
         ]);
-        if let Some(note) = state
-            .last_error
-            .as_deref()
-            .filter(|it| is_left_out(it) || is_incomplete(it) || is_unknown(it))
-        {
-            let _ = writeln!(notes, "{} to {}: {note}", state.bucket, state.target);
-        } else if let Some(error) = &state.last_error {
-            let _ = writeln!(
-                notes,
-                "{} to {} failed and will retry: {error}",
-                state.bucket, state.target
-            );
+        if let Some(error) = &state.last_error {
+            let is_failing = state.condition == ReplicationCondition::Failing;
+            let retry = if is_failing { " failed and will retry" } else { "" };
+            let _ = writeln!(notes, "{} to {}{retry}: {error}", state.bucket, state.target);
         }
     }
     if report.unresponsive_nodes > 0 {
@@ -178,7 +159,7 @@ fn render_comparison(bucket: &str, comparison: &ReplicaComparison) -> String {
     let ReplicaComparison { target, differing, pending, retained, queued, .. } = comparison;
     let unit = if comparison.mode == Some(ReplicationMode::Exact) { "version" } else { "object" };
     let verdict = match &comparison.error {
-        Some(note) if is_left_out(note) => {
+        Some(note) if comparison.objects_only => {
             format!("{} among the objects, but {note}", counted(*differing, "difference"))
         }
         Some(error) => format!("the comparison failed: {error}"),

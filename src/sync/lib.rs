@@ -2,6 +2,7 @@
 
 pub mod bucket_import;
 pub mod bucket_replication;
+pub mod compat;
 pub mod events;
 pub mod sites;
 mod target_clients;

@@ -66,6 +66,19 @@ def catch_up(node: Node, bucket: str) -> Any:
     return await_state(node, bucket, lambda found: found["caught_up"])
 
 
+def is_settled(found: Any) -> bool:
+    """Returns whether every change has been delivered or has failed permanently."""
+    is_idle = not found["pending"] and not found["backfill"]
+    return bool(found["caught_up"] or (is_idle and found["condition"] == "incomplete"))
+
+
+def settle(node: Node, bucket: str) -> Any:
+    """Waits until no change is left to deliver, and returns the replication state."""
+    found = await_state(node, bucket, is_settled)
+    assert found["caught_up"] == (found["last_error"] is None), found
+    return found
+
+
 def verify(node: Node, bucket: str, *flags: str) -> tuple[int, dict[str, str]]:
     """Returns the exit code of a verification, and the kind of each difference by key."""
     run = node.cli("replication", "verify", bucket, *flags, "-o", "json", check=False)

@@ -13,7 +13,19 @@ from cluster import Cluster, until
 from content import MIB, data
 from programs import stored
 from receivers import target
-from replicas import add_target, await_state, catch_up, new_bucket, put_parts, replicate, rule, state, status_of, verify
+from replicas import (
+    add_target,
+    await_state,
+    catch_up,
+    is_settled,
+    new_bucket,
+    put_parts,
+    replicate,
+    rule,
+    state,
+    status_of,
+    verify,
+)
 from service_mocks import B2, R2, Amazon, Google, Service, error
 
 Pair = Callable[..., SimpleNamespace]
@@ -37,8 +49,8 @@ def pair(request: pytest.FixtureRequest, cluster: Cluster, s3: Any) -> Pair:
 
 def settle(it: SimpleNamespace) -> Any:
     """Waits until nothing is pending, and fails at the first delivery that has to be retried."""
-    found = await_state(it.node, it.bucket, lambda now: now["caught_up"] or "(key '" in (now["last_error"] or ""))
-    assert found["caught_up"], found
+    found = await_state(it.node, it.bucket, lambda now: is_settled(now) or "(key '" in (now["last_error"] or ""))
+    assert is_settled(found) and found["caught_up"] == (found["last_error"] is None), found
     return found
 
 
@@ -119,6 +131,7 @@ def test_data_is_stored_and_missing_tags_are_reported(pair: Pair, s3: Any, kind:
     assert verify(it.node, it.bucket) == (1, {"k": "different"})
     assert "incomplete" in it.node.cli("replication", "status", it.bucket).stdout
     assert "does not support tags" in target(it.node, "info", it.remote)["last_error"]
+    assert target(it.node, "info", it.remote)["incomplete_buckets"] == [it.bucket]
 
     s3.delete_object_tagging(Bucket=it.bucket, Key="k")
     settle(it)

@@ -59,6 +59,7 @@ def copied_bucket(sites: SitePair, mode: str) -> str:
 def assert_left_out(node: Node, bucket: str, cause: str) -> None:
     found = await_state(node, bucket, lambda it: cause in (it["last_error"] or "") and not it["pending"])
     assert found["last_error"].startswith(LEFT_OUT) and not found["caught_up"]
+    assert found["condition"] == "objects_only"
     assert "objects only" in node.cli("replication", "status", bucket).stdout
     verified = node.cli("replication", "verify", bucket, check=False)
     assert verified.returncode == 1 and LEFT_OUT in verified.stdout and "in sync" not in verified.stdout

@@ -21,6 +21,7 @@ from replicas import (
     put_parts,
     replicate,
     rule,
+    settle,
     state,
     status_of,
     verify,
@@ -201,7 +202,7 @@ def test_plain_requests_keep_the_current_object_equal(pair):
     it.s3.delete_object(Bucket=it.bucket, Key="gone")
     large = put_parts(it.s3, it.bucket, "large", [5 * MIB + 1, 7])
 
-    assert catch_up(it.node, it.bucket)["mode"] == "plain"
+    assert settle(it.node, it.bucket)["mode"] == "plain"
     assert stored(it.remote, it.copy) == {"hot": b"19", "large": large, "sse-s3": b"sealed"}
     original, replica = it.s3.head_object(Bucket=it.bucket, Key="hot"), it.remote.get_object(Bucket=it.copy, Key="hot")
     assert replica["Metadata"]["quorate-source-version"] == original["VersionId"]
@@ -212,7 +213,7 @@ def test_plain_requests_keep_the_current_object_equal(pair):
     it.remote.put_object(Bucket=it.copy, Key="hot", Body=b"xx")
     it.remote.put_object(Bucket=it.copy, Key="stray", Body=b"")
     assert verify(it.node, it.bucket, "--repair") == (1, {"hot": "different", "sse-c": "missing", "stray": "extra"})
-    catch_up(it.node, it.bucket)
+    assert settle(it.node, it.bucket)["condition"] == "incomplete"
     assert verify(it.node, it.bucket) == (1, {"sse-c": "missing", "stray": "extra"})
 
 

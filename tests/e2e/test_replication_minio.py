@@ -24,6 +24,7 @@ from replicas import (
     put_parts,
     replicate,
     rule,
+    settle,
     status_of,
     verify,
 )
@@ -92,7 +93,7 @@ def test_rclone_finds_no_difference(pair, cluster, tmp_path):
 
     # MinIO cannot store a key with a dot segment.
     it.s3.put_object(Bucket=it.bucket, Key="a/../b", Body=b"odd")
-    catch_up(it.node, it.bucket)
+    settle(it.node, it.bucket)
     assert status_of(it.s3, it.bucket, "a/../b") == "FAILED"
     assert verify(it.node, it.bucket) == (1, {"a/../b": "missing"})
 

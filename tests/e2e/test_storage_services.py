@@ -10,7 +10,7 @@ from content import MIB, data
 from programs import stored
 from receivers import target
 from refusals import refused
-from replicas import catch_up, put_parts, replicate, rule, status_of, verify
+from replicas import put_parts, replicate, rule, settle, status_of, verify
 from storage_servers import SERVERS, Server
 from test_bucket_import import STALLED, Migration
 
@@ -54,7 +54,7 @@ def test_each_key_is_replicated_or_reported_and_replaces_no_other(m: Migration, 
     for keys in (PORTABLE, IRREGULAR):
         for key in keys:
             m.new.put_object(**m.at(key, Body=key.encode()))
-        found = catch_up(m.node, m.name)
+        found = settle(m.node, m.name)
 
     kept = PORTABLE + KEPT[product]
     assert stored(m.old, m.name) == {key: key.encode() for key in kept} | {"alone": b"/alone"}
@@ -65,10 +65,10 @@ def test_each_key_is_replicated_or_reported_and_replaces_no_other(m: Migration, 
 
     for key in IRREGULAR:
         m.new.delete_object(**m.at(key))
-    catch_up(m.node, m.name)
+    settle(m.node, m.name)
     assert stored(m.old, m.name) == {key: key.encode() for key in PORTABLE}
     assert verify(m.node, m.name) == (0, {})
-    assert catch_up(m.node, m.name)["last_error"] is None
+    assert settle(m.node, m.name)["last_error"] is None
     assert "Uploads" not in m.old.list_multipart_uploads(Bucket=m.name)
 
 
@@ -88,7 +88,7 @@ def test_attributes_are_replicated_or_reported(m: Migration, product: str) -> No
     expected = dict.fromkeys(attributes, "different") if product == "garage" else {}
 
     for flags in (["--repair"], []):
-        assert bool(catch_up(m.node, m.name)["last_error"]) == bool(expected)
+        assert bool(settle(m.node, m.name)["last_error"]) == bool(expected)
         assert {key for key in objects if status_of(m.new, m.name, key) != "COMPLETED"} == expected.keys()
         assert verify(m.node, m.name, *flags)[1] == expected
     assert stored(m.old, m.name) == objects
@@ -99,7 +99,7 @@ def test_an_object_that_only_the_destination_has_survives_a_similar_key(m: Migra
     m.old.put_object(**m.at("top", Body=b"only copy"))
     for change in (m.new.put_object, m.new.delete_object):
         change(**m.at("/top"))
-        catch_up(m.node, m.name)
+        settle(m.node, m.name)
         assert stored(m.old, m.name) == {"top": b"only copy"}
 
 
@@ -112,10 +112,10 @@ def test_a_deletion_reports_an_unmarked_replica_under_a_similar_key(m: Migration
         m.old.put_object(**m.at(key[1:], Body=key.encode()))
     m.new.delete_object(**m.at("/top"))
 
-    assert "earlier replica" in (catch_up(m.node, m.name)["last_error"] or "")
+    assert "earlier replica" in (settle(m.node, m.name)["last_error"] or "")
 
     m.new.delete_object(**m.at("/alone"))
-    catch_up(m.node, m.name)
+    settle(m.node, m.name)
     assert stored(m.old, m.name) == {"alone": b"/alone", "top": b"/top"}
 
 
@@ -124,12 +124,12 @@ def test_a_renamed_replica_is_deleted_although_the_source_has_its_name(m: Migrat
     replicate(m.new, m.name, rule(m.arn, Filter={"Prefix": "/"}))
     for key in ("/top", "top"):
         m.new.put_object(**m.at(key, Body=key.encode()))
-        catch_up(m.node, m.name)
+        settle(m.node, m.name)
     assert stored(m.old, m.name) == {"top": b"/top"}
 
     m.new.delete_object(**m.at("/top"))
 
-    catch_up(m.node, m.name)
+    settle(m.node, m.name)
     assert stored(m.old, m.name) == {}
 
 

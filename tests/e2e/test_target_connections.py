@@ -18,7 +18,7 @@ from issuer import CLIENT_ID, Issuer, certificates, federated_trust, reconfigure
 from minio_clients import SDKS
 from programs import run, stored
 from receivers import Webhook, target
-from replicas import add_target, await_state, catch_up, new_bucket, replicate, rule, status_of
+from replicas import add_target, await_state, catch_up, new_bucket, replicate, rule, settle, status_of
 from service_mocks import Request, Response, Service
 from storage_servers import minio_server, running
 
@@ -194,7 +194,7 @@ def test_requests_pass_through_a_proxy(
             assert failure_of(node, name, "--proxy", proxy) == ""
         s3.put_object(Bucket=bucket, Key="a b", Body=b"data")
         s3.put_object(Bucket=bucket, Key="secret", Body=b"data", ServerSideEncryption="AES256")
-        catch_up(node, bucket)
+        settle(node, bucket)
     assert (stored(s3, copy), status_of(s3, bucket, "secret")) == ({"a b": b"data"}, "FAILED")
     assert all("tinyproxy" in sent.headers["via"] for sent in service.requests)
     assert "proxy-authorization" not in hook.headers[0]

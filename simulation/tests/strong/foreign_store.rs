@@ -200,10 +200,10 @@ fn verification_reports_each_difference_once() {
         Box::pin(node.registry().set_replication(&harness.bucket, &rules)).await.unwrap();
         let replicator = Arc::new(Replicator::new(node.catalog.clone(), Arc::new(Store::Finite)));
 
-        replicator.start_verification("tests", VerifyReplicasRequest::default()).unwrap();
+        replicator.verify_replicas("tests", VerifyReplicasRequest::default()).unwrap();
         harness.sleep(5).await;
 
-        let found = replicator.verification("tests").unwrap().targets.remove(0);
+        let found = replicator.latest_verification("tests").unwrap().targets.remove(0);
         let mut keys: Vec<_> = found.differences.iter().map(|it| it.key.as_str()).collect();
         keys.sort_unstable();
         assert_eq!((&found.error, found.destination_objects), (&None, 5));

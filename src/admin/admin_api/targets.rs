@@ -6,7 +6,8 @@ use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 
 use quorate_registry::settings::Purpose;
-use quorate_registry::{OverflowPolicy, PayloadFormat, Target, TargetError, TargetKind};
+use quorate_registry::{OverflowPolicy, PayloadFormat, Registry, Target, TargetError, TargetKind};
+use quorate_sync::bucket_replication::describe_rejections;
 
 use super::error::AdminError;
 use super::identity::DeleteQuery;
@@ -104,10 +105,19 @@ pub struct TargetReport {
     /// Whether nodes never write to the S3 target.
     #[serde(default)]
     pub read_only: bool,
+    /// The buckets of which the target has rejected changes that are not retried.
+    #[serde(default)]
+    pub incomplete_buckets: Vec<String>,
 }
 
 impl TargetReport {
-    pub(super) fn new(info: TargetInfo, target: &Target) -> Self {
+    pub(super) fn new(info: TargetInfo, target: &Target, registry: &Registry) -> Self {
+        let mut buckets = registry.buckets_using_target(&target.name);
+        buckets.retain(|bucket| {
+            let subscription =
+                bucket.settings.subscriptions.find(Purpose::Replication, &target.name);
+            subscription.is_some_and(|it| describe_rejections(registry, bucket, it).is_some())
+        });
         let settings = target.connection().clone();
         Self {
             target: info,
@@ -119,6 +129,7 @@ impl TargetReport {
             role_arn: settings.role_arn,
             sts_url: settings.sts_url.map(|url| url.to_string()),
             read_only: settings.read_only,
+            incomplete_buckets: buckets.iter().map(|it| it.name.to_string()).collect(),
         }
     }
 }

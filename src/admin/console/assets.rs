@@ -164,18 +164,6 @@ mod tests {
         assert_eq!(names, ASSETS.iter().map(|asset| asset.name).collect::<Vec<_>>());
     }
 
-    /// The exported reports cannot gain a field, so a fixed phrase in their error names the state.
-    #[test]
-    fn replication_page_uses_the_phrases_of_the_reports() {
-        use quorate_sync::bucket_replication::exact::ENTRIES_LEFT_OUT;
-        use quorate_sync::bucket_replication::{CHANGES_LEFT_OUT, UNRECEIVED_WRITES};
-
-        let page = include_str!("assets/replication.js");
-        for phrase in [ENTRIES_LEFT_OUT, CHANGES_LEFT_OUT, UNRECEIVED_WRITES] {
-            assert!(page.contains(&format!("With('{phrase}')")), "{phrase}");
-        }
-    }
-
     #[test]
     fn assets_are_small_and_have_header_comments() {
         assert!(ASSETS.iter().map(|asset| asset.text.len()).sum::<usize>() < 500_000);

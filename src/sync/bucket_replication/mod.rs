@@ -21,10 +21,11 @@ mod verification;
 pub use backfill::{BackfillProgress, backfill_worker};
 pub(crate) use listing_cursor::ListingCursor;
 pub(crate) use plain::{is_irregular_key, lacks_tagging};
-pub use rejections::{CHANGES_LEFT_OUT, describe_rejections};
+pub use rejections::describe_rejections;
 pub use replicator::Replicator;
 pub use reports::{
-    ReplicaComparison, ReplicaDifference, ReplicaMismatch, ReplicaVerification, ReplicationMode,
-    ReplicationReport, ReplicationState, ResyncRequest, UNRECEIVED_WRITES, VerifyReplicasRequest,
+    ReplicaComparison, ReplicaDifference, ReplicaMismatch, ReplicaVerification,
+    ReplicationCondition, ReplicationMode, ReplicationReport, ReplicationState, ResyncRequest,
+    VerifyReplicasRequest,
 };
 pub use status::ReplicatorError;

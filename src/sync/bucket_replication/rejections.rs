@@ -14,9 +14,6 @@ use serde::{Deserialize, Serialize};
 use quorate_registry::settings::Subscription;
 use quorate_registry::{BucketRecord, Registry, RegistryError};
 
-/// The start of the message for a target that has rejected changes.
-pub const CHANGES_LEFT_OUT: &str = "some changes are left out";
-
 /// The prefix of the names of the documents. They are local to a cluster.
 pub(super) const REJECTIONS_PREFIX: &str = "local/rejections:";
 
@@ -91,8 +88,8 @@ pub fn describe_rejections(
 ) -> Option<String> {
     let example = Rejections::of(registry, bucket, subscription).stored()?;
     Some(format!(
-        "{CHANGES_LEFT_OUT}, such as one of the key {:?}: {}. 'quorate replication verify {}' lists \
-         the objects, and clears this message once nothing differs",
+        "some changes are left out, such as one of the key {:?}: {}. 'quorate replication verify \
+         {}' lists the objects, and clears this message once nothing differs",
         example.key, example.reason, bucket.name
     ))
 }

@@ -3,12 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::backfill::BackfillProgress;
+use super::exact::EntryObstacle;
 
 /// The maximum number of differences that a comparison lists. All differences are counted.
 pub(super) const LISTED_DIFFERENCES_MAX: usize = 1000;
-
-/// The end of the error with which a report names a site that has not confirmed its deliveries.
-pub const UNRECEIVED_WRITES: &str = "may have writes that this site has not received";
 
 /// The protocol with which a bucket is replicated to a target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +16,34 @@ pub enum ReplicationMode {
     Exact,
     /// The target receives plain S3 requests.
     Plain,
+}
+
+/// The verdict on the replication of one bucket to one target. Later releases may add values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ReplicationCondition {
+    /// The target responds and has every acknowledged write that the rules select.
+    CaughtUp,
+    /// Changes are pending.
+    Replicating,
+    /// The existing objects are being queued.
+    Backfilling,
+    /// No rule is enabled.
+    Disabled,
+    /// The latest delivery or connection attempt failed, and will be retried.
+    Failing,
+    /// The target has rejected changes, which are not retried.
+    Incomplete,
+    /// The target does not receive the bucket's key-value entries.
+    ObjectsOnly,
+    /// The target has lost the data of some versions.
+    Damaged,
+    /// The target, a site or a member that may have undelivered writes does not respond.
+    #[default]
+    Unknown,
+    /// A value of a later release.
+    #[serde(other)]
+    Other,
 }
 
 /// The state of the replication of one bucket to one target.
@@ -35,14 +61,31 @@ pub struct ReplicationState {
     pub pending: u64,
     /// The age of the oldest pending change, in seconds.
     pub lag_seconds: u64,
-    /// The error of the latest delivery or connection attempt, or the reason that changes or
-    /// key-value entries are left out; `null` if there is neither.
+    /// The problems that keep the target from catching up; `null` if there are none.
     pub last_error: Option<String>,
     /// The progress of the scan for existing objects; `null` if no scan is needed.
     pub backfill: Option<BackfillProgress>,
-    /// Whether the backfill has finished and every acknowledged write has been delivered or has
-    /// failed permanently. The target has every change only if `last_error` is also `null`.
+    /// Whether the target responds and has every acknowledged write that the rules select.
     pub caught_up: bool,
+    /// The verdict, which `last_error` explains.
+    #[serde(default)]
+    pub condition: ReplicationCondition,
+    /// The number of versions whose data the target is known to have lost.
+    #[serde(default)]
+    pub damaged: u64,
+}
+
+impl ReplicationState {
+    /// Records a reason that the target has not caught up. The first finding sets the condition,
+    /// but a finding with a message replaces one without a message.
+    pub(crate) fn add_finding(&mut self, condition: ReplicationCondition, message: Option<String>) {
+        if self.caught_up || (message.is_some() && self.last_error.is_none()) {
+            self.condition = condition;
+        }
+        self.caught_up = false;
+        let messages = self.last_error.take().into_iter().chain(message);
+        self.last_error = messages.reduce(|one, other| format!("{one}; {other}"));
+    }
 }
 
 /// The state of bucket replication.
@@ -106,9 +149,19 @@ pub struct ReplicaComparison {
     /// The reason that the comparison stopped early or that key-value entries are left out; `null` if
     /// it covered everything.
     pub error: Option<String>,
+    /// Whether all objects were compared, and `error` only explains why the target lacks the
+    /// key-value entries.
+    #[serde(default)]
+    pub objects_only: bool,
 }
 
 impl ReplicaComparison {
+    /// Records that only the objects were compared, and returns the explanation.
+    pub(super) fn leave_out_entries(&mut self, obstacle: EntryObstacle) -> String {
+        self.objects_only = true;
+        obstacle.to_report()
+    }
+
     pub(super) fn add(&mut self, difference: ReplicaDifference) {
         self.differing += 1;
         if self.differences.len() < LISTED_DIFFERENCES_MAX {

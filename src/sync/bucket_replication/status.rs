@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use quorate_base::consensus::majority;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, deadline_in, timeout_at};
+use quorate_base::types::counted;
 use quorate_catalog::{BacklogReport, CatalogError, SubscriptionBacklog};
 use quorate_registry::settings::{KvMode, Purpose, Subscription};
 use quorate_registry::{BucketRecord, RegistryError};
@@ -18,7 +19,10 @@ use super::entry_coverage::EntryCoverage;
 use super::exact::EntryObstacle;
 use super::rejections::describe_rejections;
 use super::replicator::Replicator;
-use super::reports::{ReplicationMode, ReplicationReport, ReplicationState, ResyncRequest};
+use super::reports::{
+    ReplicationCondition as Condition, ReplicationMode, ReplicationReport, ReplicationState,
+    ResyncRequest,
+};
 
 /// The time for which a report waits for the probes of all targets.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -48,7 +52,8 @@ impl Replicator {
     ///
     /// # Errors
     /// Returns an error if the bucket does not exist or the cluster has no layout yet.
-    pub async fn status(&self, bucket: Option<&str>) -> Result<ReplicationReport, ReplicatorError> {
+    #[doc(hidden)]
+    pub async fn report(&self, bucket: Option<&str>) -> Result<ReplicationReport, ReplicatorError> {
         let bucket = bucket.map(|name| self.bucket(name)).transpose()?;
         let backlogs = self.catalog.backlogs(bucket.as_ref().map(|it| it.id)).boxed().await?;
         let buckets = bucket.map_or_else(|| self.catalog.registry().buckets(), |it| vec![it]);
@@ -90,12 +95,7 @@ impl Replicator {
         let entries = EntryCoverage { catalog: &self.catalog, bucket, subscription };
         let has_entries =
             self.catalog.kv().has_entries_for(bucket, subscription).boxed().await.ok();
-        let has_sent_entries = match has_entries {
-            None => false,
-            Some(false) if has_bug("caught-up-trusts-empty-scan") => true,
-            Some(false) if !entries.has_sent() => has_no_first_entry(entries).boxed().await,
-            Some(_) => has_sent_entries(entries).boxed().await,
-        };
+        let entry_condition = entry_condition(entries, has_entries).boxed().await;
         // The census is up to a second old, so only the outbox index can confirm an empty backlog.
         let is_drained = self.catalog.is_drained(bucket, subscription.id).boxed().await;
         let is_drained = is_drained.unwrap_or(false);
@@ -106,36 +106,42 @@ impl Replicator {
         let rules = subscription.replication_rules().iter().filter(|it| it.enabled).count() as u64;
         let left_out = describe_left_out(entries, mode).filter(|_| has_entries == Some(true));
         let rejections = describe_rejections(self.catalog.registry(), bucket, subscription);
-        let omissions = rejections
-            .into_iter()
-            .chain(left_out.clone())
-            .reduce(|one, other| format!("{one}; {other}"));
+        let damaged = 0;
         let oldest = backlog.and_then(|backlog| backlog.oldest);
-        ReplicationState {
+        let mut state = ReplicationState {
             bucket: bucket.name.to_string(),
             target: subscription.target.clone(),
             mode,
             rules,
-            pending: backlog.map_or(u64::from(!is_drained), |backlog| backlog.pending),
+            pending: backlog.map_or(u64::from(!is_drained), |it| it.pending.max(1)),
             lag_seconds: oldest.map_or(0, |oldest| clock.wall().0.saturating_sub(oldest.0) / 1000),
-            caught_up: is_drained
-                && rules > 0
-                && backfill.is_none()
-                && has_sent_entries
-                && left_out.is_none(),
-            last_error: backlog
-                .and_then(|backlog| backlog.error.clone())
-                .or(probe_error)
-                .or(omissions),
+            last_error: None,
             backfill,
+            caught_up: true,
+            condition: Condition::CaughtUp,
+            damaged,
+        };
+        let problems = [
+            (Condition::Failing, backlog.and_then(|it| it.error.clone()).or(probe_error)),
+            (Condition::Damaged, describe_damage(&state)),
+            (Condition::Incomplete, rejections),
+            (Condition::ObjectsOnly, left_out),
+        ];
+        for (condition, message) in problems.into_iter().filter(|(_, it)| it.is_some()) {
+            state.add_finding(condition, message);
         }
+        if let Some(condition) = object_condition(&state).or(entry_condition) {
+            state.add_finding(condition, None);
+        }
+        state
     }
 
     /// Starts a backfill that queues every object that the bucket's rules select.
     ///
     /// # Errors
     /// Returns an error if the bucket does not replicate to the target or cannot be changed.
-    pub async fn resync(
+    #[doc(hidden)]
+    pub async fn start_resync(
         &self,
         bucket: &str,
         request: &ResyncRequest,
@@ -143,7 +149,7 @@ impl Replicator {
         let (record, subscriptions) = self.subscriptions(bucket, request.target.as_deref())?;
         let ids: Vec<_> = subscriptions.iter().map(|subscription| subscription.id).collect();
         self.catalog.registry().request_resync(&record, &ids).boxed().await?;
-        self.status(Some(bucket)).await
+        self.report(Some(bucket)).await
     }
 
     pub(super) fn bucket(&self, name: &str) -> Result<Arc<BucketRecord>, ReplicatorError> {
@@ -170,30 +176,60 @@ impl Replicator {
     }
 }
 
-/// Returns whether all entries have been queued, and none waits outside the majorities.
-async fn has_sent_entries(entries: EntryCoverage<'_>) -> bool {
-    let EntryCoverage { catalog, bucket, subscription } = entries;
-    if !entries.is_finished() || entries.needs_confirmation() {
-        return false;
+/// Returns the reason that the target may lack objects although no delivery has failed.
+fn object_condition(state: &ReplicationState) -> Option<Condition> {
+    match state {
+        ReplicationState { backfill: Some(_), .. } => Some(Condition::Backfilling),
+        ReplicationState { rules: 0, .. } => Some(Condition::Disabled),
+        ReplicationState { pending: 1.., .. } => Some(Condition::Replicating),
+        ReplicationState { mode: None, .. } => Some(Condition::Unknown),
+        _ => None,
     }
-    // Hints come first, because one could move to a replica that has already responded.
-    !accepts_sloppy_entries(bucket)
-        || (catalog.kv().are_all_hints_delivered().await
-            && catalog.silent_members_if_drained(bucket, subscription.id).await == Some(0))
 }
 
-/// Returns whether no first entry waits outside the majorities. A bucket that has only ever stored
-/// objects must catch up after the loss of a node, so less than a write quorum may be silent.
-async fn has_no_first_entry(entries: EntryCoverage<'_>) -> bool {
+/// Returns the reason that the target may lack entries that are pending at no majority.
+async fn entry_condition(
+    entries: EntryCoverage<'_>,
+    has_entries: Option<bool>,
+) -> Option<Condition> {
     let EntryCoverage { catalog, bucket, subscription } = entries;
-    if !accepts_sloppy_entries(bucket) || !catalog.kv().supports_replication() {
-        return true;
+    let Some(has_entries) = has_entries else { return Some(Condition::Unknown) };
+    if !has_entries && has_bug("caught-up-trusts-empty-scan") {
+        return None;
     }
+    let is_used = has_entries || entries.has_sent() || entries.left_out().is_some();
+    let is_sloppy = accepts_sloppy_entries(bucket) && catalog.kv().supports_replication();
+    if !is_used && !is_sloppy {
+        return None;
+    }
+    if !entries.is_finished() {
+        return Some(Condition::Replicating);
+    }
+    if entries.needs_confirmation() {
+        return Some(Condition::Unknown);
+    }
+    if !is_sloppy {
+        return None;
+    }
+    // Hints come first, because one could move to a replica that has already responded.
+    if is_used && !catalog.kv().are_all_hints_delivered().await {
+        return Some(Condition::Unknown);
+    }
+    // A first entry is written to a quorum, so a bucket of objects catches up while a node is down.
+    let fewest_holders = if is_used { 1 } else { majority(bucket.n.into()) };
     match catalog.silent_members_if_drained(bucket, subscription.id).await {
-        None => false,
-        Some(0) => entries.is_finished() && !entries.needs_confirmation(),
-        Some(silent) => silent < majority(bucket.n.into()),
+        None => Some(Condition::Replicating),
+        Some(silent) => (silent >= fewest_holders).then_some(Condition::Unknown),
     }
+}
+
+fn describe_damage(ReplicationState { bucket, damaged, .. }: &ReplicationState) -> Option<String> {
+    (*damaged > 0).then(|| {
+        format!(
+            "the target has lost the data of {}; run 'quorate replication verify {bucket} --repair'",
+            counted(*damaged, "version")
+        )
+    })
 }
 
 fn accepts_sloppy_entries(bucket: &BucketRecord) -> bool {

@@ -49,7 +49,8 @@ impl Replicator {
     /// # Errors
     /// Returns an error if the bucket does not replicate to the target, or if a different
     /// verification of the bucket or too many verifications are running.
-    pub fn start_verification(
+    #[doc(hidden)]
+    pub fn verify_replicas(
         self: &Arc<Self>,
         name: &str,
         request: VerifyReplicasRequest,
@@ -94,7 +95,8 @@ impl Replicator {
     ///
     /// # Errors
     /// Returns an error if the bucket does not exist or this node has not verified it.
-    pub fn verification(&self, name: &str) -> Result<ReplicaVerification, ReplicatorError> {
+    #[doc(hidden)]
+    pub fn latest_verification(&self, name: &str) -> Result<ReplicaVerification, ReplicatorError> {
         let id = self.bucket(name)?.id;
         let report = self.verifications.0.lock().get(&id).map(|job| job.report.lock().clone());
         report.ok_or_else(|| {
@@ -162,7 +164,7 @@ impl Replicator {
             compared.boxed().await.map_err(|error| error.to_string())?;
             return match catalog.kv().has_entries_for(bucket, subscription).boxed().await {
                 Ok(false) => Ok(()),
-                Ok(true) => Err(exact::EntryObstacle::PlainTarget.to_report()),
+                Ok(true) => Err(result.leave_out_entries(exact::EntryObstacle::PlainTarget)),
                 Err(error) => Err(error.to_string()),
             };
         }
@@ -184,7 +186,7 @@ impl Replicator {
         );
         let (comparison, obstacle) = compared.boxed().await.map_err(|error| error.to_string())?;
         add_exact(result, comparison);
-        obstacle.map_or(Ok(()), |obstacle| Err(obstacle.to_report()))
+        obstacle.map_or(Ok(()), |obstacle| Err(result.leave_out_entries(obstacle)))
     }
 }
 

@@ -56,10 +56,10 @@ pub use list::{Site, SiteAddress, SiteList};
 pub use membership::Removal;
 pub use placement::{
     BucketFailover, BucketPlacement, ClientApi, Conflict, ConflictAction, ConflictKind,
-    ConflictReport, CopiesReport, CopyComparison, CopyState, CopyStatus, DifferingKey,
-    FailoverReport, FailoverRequest, Forwarded, FreezeStatus, PlacementError, PlacementProblem,
-    Placements, RequestClass, RoutedRequest, SetPlacementRequest, SiteRequest, SwitchKind,
-    SwitchReport, SwitchRequest, UsageSource, VerifyCopiesRequest,
+    ConflictReport, CopiesReport, CopyComparison, CopyCondition, CopyState, CopyStatus,
+    DifferingKey, FailoverReport, FailoverRequest, Forwarded, FreezeStatus, PlacementError,
+    PlacementProblem, Placements, RequestClass, RoutedRequest, SetPlacementRequest, SiteRequest,
+    SwitchKind, SwitchReport, SwitchRequest, UsageSource, VerifyCopiesRequest,
 };
 pub use report::{SiteReport, SitesReport};
 pub use service::Sites;

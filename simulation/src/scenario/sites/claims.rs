@@ -22,7 +22,7 @@ use crate::sites::Site;
 async fn backup_status(site: &Site) -> anyhow::Result<ReplicationReport> {
     let replicator = site.services()?.replicator().cloned().context("no replicator")?;
     site.command(|node| async move {
-        node.placements().replication_status(&replicator, Some(BUCKET)).await
+        node.placements().replication_report(&replicator, Some(BUCKET)).await
     })
     .await
 }
@@ -88,7 +88,9 @@ impl Run {
             return Ok(());
         }
         let report = home
-            .command(|node| async move { node.placements().verify(BUCKET, <_>::default()).await })
+            .command(
+                |node| async move { node.placements().verify_copies(BUCKET, <_>::default()).await },
+            )
             .await?;
         ensure!(
             report.finished && report.copies.iter().all(|it| it.differing_keys == 0),
@@ -101,8 +103,9 @@ impl Run {
     pub(super) async fn watch_lag(&self, site: &Site) {
         while self.is_writing.get() {
             let asked = self.now();
-            if let Ok(shown) =
-                site.command(|node| async move { node.placements().show(BUCKET).await }).await
+            if let Ok(shown) = site
+                .command(|node| async move { node.placements().show_placement(BUCKET).await })
+                .await
             {
                 self.judge(
                     Box::pin(self.check_lag(&shown, asked))

@@ -59,7 +59,7 @@ async fn set_placement(
     bucket: &'static str,
     request: SetPlacementRequest,
 ) -> anyhow::Result<()> {
-    site.command(|node| async move { node.placements().configure(bucket, request).await })
+    site.command(|node| async move { node.placements().configure_placement(bucket, request).await })
         .await
         .map(drop)
 }
@@ -271,7 +271,7 @@ async fn switch(at: &Site, to: &Site, kind: SwitchKind) -> anyhow::Result<()> {
         compare_first: false,
     };
     at.command(|node| async move {
-        while !node.placements().switch(BUCKET, kind, request.clone()).await?.finished {}
+        while !node.placements().switch_home(BUCKET, kind, request.clone()).await?.finished {}
         anyhow::Ok(())
     })
     .await

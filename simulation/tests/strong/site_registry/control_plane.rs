@@ -88,14 +88,16 @@ async fn expect_everywhere(all: &Deployment, more: &[(&str, &str)]) -> Result<()
 }
 
 async fn show(site: &Site) -> Result<BucketPlacement> {
-    site.command(|node| async move { node.placements().show(BUCKET).await }).await
+    site.command(|node| async move { node.placements().show_placement(BUCKET).await }).await
 }
 
 async fn set_copies(site: &Site, copies: &[&str]) -> Result<()> {
     let copies = Some(copies.iter().map(ToString::to_string).collect());
     let request = SetPlacementRequest { copies, mode: None, stale_reads: Some(true) };
-    site.command(|node| async move { node.placements().configure(BUCKET, request).await.map(drop) })
-        .await
+    site.command(|node| async move {
+        node.placements().configure_placement(BUCKET, request).await.map(drop)
+    })
+    .await
 }
 
 async fn fail_over(failed: &Site, at: &Site) -> Result<()> {
@@ -110,8 +112,12 @@ async fn fail_over(failed: &Site, at: &Site) -> Result<()> {
 async fn move_to(site: &Site) -> Result<()> {
     let request = SwitchRequest { to: site.name.to_owned(), ..<_>::default() };
     site.command(|node| async move {
-        while !node.placements().switch(BUCKET, SwitchKind::Move, request.clone()).await?.finished {
-        }
+        while !node
+            .placements()
+            .switch_home(BUCKET, SwitchKind::Move, request.clone())
+            .await?
+            .finished
+        {}
         Ok::<_, PlacementError>(())
     })
     .await
@@ -334,7 +340,7 @@ fn verification_fails_while_the_sites_disagree_about_the_home() {
 
         all.internet.heal();
         let verified = east.command(|node| async move {
-            node.placements().verify(BUCKET, VerifyCopiesRequest::default()).await
+            node.placements().verify_copies(BUCKET, VerifyCopiesRequest::default()).await
         });
 
         assert!(verified.await.is_err_and(|it| it.to_string().contains("another placement")));

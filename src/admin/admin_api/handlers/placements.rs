@@ -44,39 +44,39 @@ fn placements(control: &Arc<dyn ClusterControl>) -> Result<&Arc<Placements>, Adm
 }
 
 async fn list(Call { control, .. }: Call) -> ApiResult<Vec<BucketPlacement>> {
-    Ok(placements(&control)?.list().await)
+    Ok(placements(&control)?.list_placements().await)
 }
 
 async fn show(Call { control, path: [name], .. }: Call<1>) -> ApiResult<BucketPlacement> {
-    Ok(placements(&control)?.show(&name).await?)
+    Ok(placements(&control)?.show_placement(&name).await?)
 }
 
 async fn configure(
     Call { control, path: [name], input }: Call<1, SetPlacementRequest>,
 ) -> ApiResult<BucketPlacement> {
-    Ok(placements(&control)?.configure(&name, input?).await?)
+    Ok(placements(&control)?.configure_placement(&name, input?).await?)
 }
 
 async fn switch(
     Call { control, path: [name], input }: Call<1, SwitchRequest>,
 ) -> ApiResult<SwitchReport> {
-    Ok(placements(&control)?.switch(&name, SwitchKind::Switch, input?).await?)
+    Ok(placements(&control)?.switch_home(&name, SwitchKind::Switch, input?).await?)
 }
 
 async fn cancel_switch(Call { control, path: [name], .. }: Call<1>) -> ApiResult<BucketPlacement> {
-    Ok(placements(&control)?.cancel_switch(&name).await?)
+    Ok(placements(&control)?.abort_switch(&name).await?)
 }
 
 async fn move_bucket(
     Call { control, path: [name], input }: Call<1, SwitchRequest>,
 ) -> ApiResult<SwitchReport> {
-    Ok(placements(&control)?.switch(&name, SwitchKind::Move, input?).await?)
+    Ok(placements(&control)?.switch_home(&name, SwitchKind::Move, input?).await?)
 }
 
 async fn verify(
     Call { control, path: [name], input }: Call<1, VerifyCopiesRequest>,
 ) -> ApiResult<CopiesReport> {
-    Ok(placements(&control)?.verify(&name, input?).await?)
+    Ok(placements(&control)?.verify_copies(&name, input?).await?)
 }
 
 async fn fail_over(

@@ -46,8 +46,8 @@ async fn report(
 ) -> ApiResult<ReplicationReport> {
     let replicator = replicator(control)?;
     respond(match control.placements() {
-        Some(placements) => Box::pin(placements.replication_status(replicator, bucket)).await,
-        None => replicator.status(bucket).await,
+        Some(placements) => Box::pin(placements.replication_report(replicator, bucket)).await,
+        None => replicator.report(bucket).await,
     })
 }
 
@@ -64,18 +64,18 @@ async fn bucket_status(
 async fn verify(
     Call { control, path: [name], input }: Call<1, VerifyReplicasRequest>,
 ) -> ApiResult<ReplicaVerification> {
-    respond(replicator(&*control)?.start_verification(&name, input?))
+    respond(replicator(&*control)?.verify_replicas(&name, input?))
 }
 
 async fn verification(
     Call { control, path: [name], .. }: Call<1>,
 ) -> ApiResult<ReplicaVerification> {
-    respond(replicator(&*control)?.verification(&name))
+    respond(replicator(&*control)?.latest_verification(&name))
 }
 
 async fn resync(
     Call { control, path: [name], input }: Call<1, ResyncRequest>,
 ) -> ApiResult<ReplicationReport> {
     let request = input?;
-    respond(replicator(&*control)?.resync(&name, &request).await)
+    respond(replicator(&*control)?.start_resync(&name, &request).await)
 }

@@ -9,7 +9,7 @@ import { actions, badge, card, note, table } from './widgets.js';
 
 /**
  * @typedef {{ site: string, state: 'filling' | 'ready' | 'failed' | 'removing', pending: number | null, pending_to_home: number | null,
- *   lag_ms: number | null, error: string | null, agreed_unix_ms: number | null, differences: number }} Copy
+ *   lag_ms: number | null, error: string | null, agreed_unix_ms: number | null, differences: number, condition: keyof typeof TONES }} Copy
  * @typedef {{ bucket: string, home: string, term: number, mode: string, stale_reads: boolean, frozen: { to: string } | null,
  *   copies: Copy[] }} Placement
  * @typedef {{ site: string, bucket: string, key: string, kind: string, written_unix_ms: number, size: number }} Conflict
@@ -17,19 +17,7 @@ import { actions, badge, card, note, table } from './widgets.js';
  * @typedef {Record<string, any>} Values The contents of a form.
  */
 
-const TONES = { filling: 'info', ready: 'good', failed: 'bad', removing: 'warn', behind: 'warn', unknown: 'warn' };
-/** The lag in milliseconds from which a copy is shown as behind. */
-const BEHIND_MS = 15_000;
-
-/**
- * Returns the state of a copy, which is `ready` only if the sites have just confirmed that.
- * @param {Copy} copy
- */
-function stateOf(copy) {
-  if (copy.state !== 'ready') return copy.state;
-  if (copy.pending == null || copy.pending_to_home == null || copy.lag_ms == null) return 'unknown';
-  return copy.error || copy.lag_ms >= BEHIND_MS ? 'behind' : 'ready';
-}
+const TONES = { filling: 'info', ready: 'good', failed: 'bad', removing: 'warn', behind: 'warn', unknown: 'warn', differs: 'bad', damaged: 'bad' };
 
 /** @type {(placement: Placement, action: string) => string} */
 const path = ({ bucket }, action) => `buckets/${encodeURIComponent(bucket)}/${action}`;
@@ -105,7 +93,7 @@ const verify = (placement) => ask({
 /** @param {Copy} copy */
 function describeCopy(copy) {
   const agreement = copy.agreed_unix_ms ? `agreed as of ${moment(copy.agreed_unix_ms)}` : 'not compared yet';
-  return h('div', null, copy.site, ' ', badge(stateOf(copy), TONES[stateOf(copy)]), ' ',
+  return h('div', null, copy.site, ' ', badge(copy.condition, TONES[copy.condition]), ' ',
     copy.differences ? badge(`differs in ${counted(copy.differences, 'key')}`, 'bad') : agreement, copy.error && note(copy.error));
 }
 

@@ -10,37 +10,24 @@ import { actions, badge, button, card, note, table } from './widgets.js';
 /**
  * @typedef {{ name: string }} Bucket
  * @typedef {{ scanned: number }} Backfill
- * @typedef {{ target: string, mode?: string, rules: number, pending: number, lag_seconds: number, last_error?: string, backfill?: Backfill, caught_up: boolean }} State
+ * @typedef {{ target: string, mode?: string, rules: number, pending: number, lag_seconds: number, last_error?: string, backfill?: Backfill, condition: string }} State
  * @typedef {{ key: string, version_id?: string, kind: string }} Difference
- * @typedef {{ target: string, source_objects: number, differing: number, pending: number, queued: number, differences: Difference[], error?: string }} Comparison
+ * @typedef {{ target: string, source_objects: number, differing: number, pending: number, queued: number, differences: Difference[], error?: string, objects_only: boolean }} Comparison
  */
 
 const POLL_MILLISECONDS = 500;
 const SWITCH = [{ value: '', label: 'not set' }, 'Enabled', 'Disabled'];
-
-/** @param {string} [error] */
-const isLeftOut = (error) => Boolean(error?.startsWith('key-value entries are left out'));
-
-/** @param {?string} [error] */
-export const isIncomplete = (error) => Boolean(error?.startsWith('some changes are left out'));
-
-/** @param {?string} [error] */
-const isUnknown = (error) => Boolean(error?.endsWith('may have writes that this site has not received'));
+/** @type {Record<string, string | undefined>} */
+const TONES = { caught_up: 'good', replicating: 'info', backfilling: 'info', failing: 'bad', damaged: 'bad', incomplete: 'warn', objects_only: 'warn', unknown: 'warn' };
 
 /** @param {State} state */
-function stateBadge({ backfill, last_error: error, rules, caught_up: isCaughtUp }) {
-  if (isLeftOut(error)) return badge('objects only', 'warn');
-  if (isIncomplete(error)) return badge('incomplete', 'warn');
-  if (isUnknown(error)) return badge('unknown', 'warn');
-  if (error) return badge('failing', 'bad');
-  if (backfill) return badge(`backfill: ${counted(backfill.scanned, 'version')} scanned`, 'info');
-  if (!rules) return badge('disabled', undefined);
-  return isCaughtUp ? badge('caught up', 'good') : badge('replicating', 'info');
+function stateBadge({ condition, backfill }) {
+  return badge(condition.replace('_', ' ') + (backfill ? `: ${counted(backfill.scanned, 'version')} scanned` : ''), TONES[condition]);
 }
 
 /** @param {Comparison} comparison */
-function findings({ target, source_objects: compared, differing, pending, queued, differences, error }) {
-  if (error && !isLeftOut(error)) return note(`The comparison with ${target} failed: ${error}`);
+function findings({ target, source_objects: compared, differing, pending, queued, differences, error, objects_only: isObjectsOnly }) {
+  if (error && !isObjectsOnly) return note(`The comparison with ${target} failed: ${error}`);
   return [
     note(`${target}: ${counted(differing, 'difference')} in ${counted(compared, 'object')}.`, pending > 0 && ` ${counted(pending, 'change')} still pending.`,
       queued > 0 && ` ${counted(queued, 'object')} queued for replication.`),
@@ -96,7 +83,7 @@ async function status(bucket, reload) {
     { title: 'Mode', cell: (/** @type {State} */ it) => it.mode ?? NONE },
     { title: 'Pending', kind: 'number', cell: (/** @type {State} */ it) => String(it.pending) },
     { title: 'Lag', kind: 'number', cell: (/** @type {State} */ it) => span(it.lag_seconds) },
-  ], states), states.map((it) => it.last_error && note(`${it.target}${isLeftOut(it.last_error) || isIncomplete(it.last_error) || isUnknown(it.last_error) ? '' : ' failed and will be retried'}: ${it.last_error}`)),
+  ], states), states.map((it) => it.last_error && note(`${it.target}${it.condition === 'failing' ? ' failed and will be retried' : ''}: ${it.last_error}`)),
   actions(button('Refresh', reload), button('Verify', () => verify(bucket).then(reload)), button('Resync', () => resync(bucket).then(reload))));
 }
 

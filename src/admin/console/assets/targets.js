@@ -5,7 +5,6 @@ import { sh } from './commands.js';
 import { ask, tell } from './dialog.js';
 import { fill, h, update } from './dom.js';
 import { NONE, counted, moment, span } from './format.js';
-import { isIncomplete } from './replication.js';
 import { to } from './routes.js';
 import { actions, badge, button, card, empty, facts, heading, note, pasteable, table, toast } from './widgets.js';
 
@@ -15,7 +14,7 @@ import { actions, badge, button, card, empty, facts, heading, note, pasteable, t
  *   has_auth_token: boolean, has_ca: boolean, allow: string[], format: string, backlog_limit: number, overflow: string,
  *   created_unix_ms: number, used_by: Use[], pending: number, lag_seconds: number, last_error: ?string,
  *   unresponsive_nodes: string[], proxy: ?string, has_session_token: boolean, credentials_file: ?string, profile: ?string,
- *   web_identity_token_file: ?string, role_arn: ?string, sts_url: ?string, read_only: boolean }} Target
+ *   web_identity_token_file: ?string, role_arn: ?string, sts_url: ?string, read_only: boolean, incomplete_buckets: string[] }} Target
  * @typedef {Record<string, string>} Values
  */
 
@@ -139,12 +138,12 @@ const details = (it) => tell(it.name, pasteable(it.arn), facts({
 }), usesTable(it.used_by));
 
 /** @param {Target} target */
-function state({ kind, pending, backlog_limit: limit, last_error: error, used_by: uses }) {
+function state({ kind, pending, backlog_limit: limit, incomplete_buckets: incomplete, used_by: uses }) {
   if (kind !== 's3' && pending >= limit) return badge('backlog full', 'bad');
-  if (isIncomplete(error)) return badge('incomplete', 'warn');
-  if (error) return badge('failing', 'bad');
+  if (uses.some((it) => it.last_error && !incomplete.includes(it.bucket))) return badge('failing', 'bad');
+  if (incomplete.length) return badge('incomplete', 'warn');
   if (!uses.length) return badge('unused');
-  return pending ? badge('delivering', 'info') : badge('caught up', 'good');
+  return pending ? badge('delivering', 'info') : badge('no backlog', 'good');
 }
 
 /** @type {(targets: Target[], offer: (label: string, act: () => unknown) => HTMLElement) => HTMLElement} */
@@ -160,7 +159,7 @@ function targetsCard(targets, offer) {
   ];
   const silent = targets[0].unresponsive_nodes;
   return card(null, { line: 'quorate target list' }, table('Targets', columns, targets),
-    targets.map((it) => it.last_error && h('div.notice.bad', null, h('p', null, `${it.name}${isIncomplete(it.last_error) ? '' : ' failed and will be retried'}: ${it.last_error}`))),
+    targets.map((it) => it.last_error && h('div.notice.bad', null, h('p', null, `${it.name}${it.incomplete_buckets.length ? '' : ' failed and will be retried'}: ${it.last_error}`))),
     silent.length > 0 && note(`The backlogs omit the nodes that did not respond: ${silent.join(', ')}.`));
 }
 

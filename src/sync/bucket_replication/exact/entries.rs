@@ -11,9 +11,6 @@ use quorate_registry::BucketRecord;
 use super::messages::{Reply, Request};
 use super::peer::{ExactError, ExactPeer};
 
-/// The start of the error with which reports say that a target lacks the key-value entries.
-pub const ENTRIES_LEFT_OUT: &str = "key-value entries are left out";
-
 /// The reason that a destination cannot receive key-value entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum EntryObstacle {
@@ -36,7 +33,7 @@ pub enum EntryObstacle {
 impl EntryObstacle {
     /// Returns the text for reports.
     pub(crate) fn to_report(self) -> String {
-        format!("{ENTRIES_LEFT_OUT}, because {self}")
+        format!("key-value entries are left out, because {self}")
     }
 }
 

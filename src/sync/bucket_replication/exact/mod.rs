@@ -32,7 +32,7 @@ mod sender;
 pub(crate) use comparison::compare_available;
 pub use comparison::{CompareOptions, Comparison, Difference, DifferenceKind, compare};
 pub(crate) use entries::probe_entries;
-pub use entries::{ENTRIES_LEFT_OUT, EntryObstacle, SentEntry, send_entry};
+pub use entries::{EntryObstacle, SentEntry, send_entry};
 pub use frame::{RequestKind, RequestToken};
 pub use peer::{ExactError, ExactPeer, ExactRequest, ExactTransport, PeerInfo, RESPONSE_BYTES_MAX};
 pub use quorate_catalog::{ReplicaRights, ReplicaSender};

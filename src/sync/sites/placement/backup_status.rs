@@ -14,7 +14,7 @@ use quorate_registry::settings::Purpose;
 use super::Placements;
 use super::lag::{Reports, senders};
 use crate::bucket_replication::{
-    ReplicationReport, Replicator, ReplicatorError, UNRECEIVED_WRITES,
+    ReplicationCondition, ReplicationReport, Replicator, ReplicatorError,
 };
 
 /// The time after which a site counts as silent.
@@ -31,12 +31,12 @@ struct Unreceived {
 }
 
 impl Placements {
-    /// Works like [`Replicator::status`], and adds the writes that have not reached this site.
+    /// Works like [`Replicator::report`], and adds the writes that have not reached this site.
     ///
     /// # Errors
-    /// Returns the errors of [`Replicator::status`].
+    /// Returns the errors of [`Replicator::report`].
     #[doc(hidden)]
-    pub async fn replication_status(
+    pub async fn replication_report(
         &self,
         replicator: &Replicator,
         name: Option<&str>,
@@ -55,14 +55,17 @@ impl Placements {
             unreceived.extend(batch.iter().map(|it| it.name.to_string()).zip(results));
         }
         // Writes move towards this site, so its own backlog must be read last.
-        let mut report = Box::pin(replicator.status(name)).await?;
+        let mut report = Box::pin(replicator.report(name)).await?;
         for state in &mut report.replications {
             let Some(Unreceived { pending, error }) = unreceived.get(&state.bucket) else {
                 continue;
             };
             state.pending += pending;
-            state.caught_up &= *pending == 0 && error.is_none();
-            state.last_error = state.last_error.take().or_else(|| error.clone());
+            if error.is_some() {
+                state.add_finding(ReplicationCondition::Unknown, error.clone());
+            } else if *pending > 0 {
+                state.add_finding(ReplicationCondition::Replicating, None);
+            }
         }
         Ok(report)
     }
@@ -91,7 +94,10 @@ impl Placements {
                     unreceived.pending += report.backlog(name, &local).pending.max(1);
                 }
                 Some((_, Ok(_))) => {}
-                _ => unreceived.error = Some(format!("site '{site}' {UNRECEIVED_WRITES}")),
+                _ => {
+                    let risk = "may have writes that this site has not received";
+                    unreceived.error = Some(format!("site '{site}' {risk}"));
+                }
             }
         }
         unreceived

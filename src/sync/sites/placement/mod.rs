@@ -52,7 +52,9 @@ pub use conflicts::{Conflict, ConflictAction, ConflictKind, ConflictReport};
 pub use failover::{BucketFailover, FailoverReport, FailoverRequest};
 pub use monitor::PlacementProblem;
 pub use proxy::{ClientApi, Forwarded, SiteRequest};
-pub use reports::{BucketPlacement, CopyState, CopyStatus, FreezeStatus, SetPlacementRequest};
+pub use reports::{
+    BucketPlacement, CopyCondition, CopyState, CopyStatus, FreezeStatus, SetPlacementRequest,
+};
 pub use routing::{RequestClass, RoutedRequest};
 pub use switch::{SwitchKind, SwitchReport, SwitchRequest};
 pub use verify::{CopiesReport, CopyComparison, DifferingKey, VerifyCopiesRequest};

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_base::types::counted;
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{Placement, PlacementChange, PlacementMode};
 use quorate_registry::{BucketRecord, Versioning};
@@ -11,13 +12,16 @@ use quorate_registry::{BucketRecord, Versioning};
 use super::lag::{Reports, senders};
 use super::{PlacementError, Placements};
 
-/// The state of a bucket's copy.
+/// The lag in milliseconds from which a copy is behind.
+const BEHIND_MS: u64 = 15_000;
+
+/// The stage of a bucket's copy, from its creation to its removal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum CopyState {
     /// The copy is receiving the existing objects.
     Filling,
-    /// The copy has been filled. Only `lag_ms` and `error` show whether it is up to date.
+    /// The copy has been filled. Its `condition` shows whether it is intact and up to date.
     Ready,
     /// The site was the home until a failover, and has not delivered its last writes yet.
     Failed,
@@ -25,13 +29,42 @@ pub enum CopyState {
     Removing,
 }
 
+/// The verdict on a bucket's copy. Later releases may add values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CopyCondition {
+    /// The copy is filled, no problem is known, and all sites confirm a lag below 15 seconds.
+    Ready,
+    /// The lag is 15 seconds or more, a delivery fails, or a third site is silent.
+    Behind,
+    /// The latest comparison with the home found differences.
+    Differs,
+    /// The site has lost the data of some versions.
+    Damaged,
+    /// The copy is receiving the existing objects.
+    Filling,
+    /// The site was the home until a failover, and has not delivered its last writes yet.
+    Failed,
+    /// The copy is being removed.
+    Removing,
+    /// The home or the copy does not report its backlog or its lag.
+    #[default]
+    Unknown,
+    /// A value of a later release.
+    #[serde(other)]
+    Other,
+}
+
 /// A bucket's copy at one site.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyStatus {
     /// The name of the site.
     pub site: String,
-    /// The state of the copy.
+    /// The stage of the copy.
     pub state: CopyState,
+    /// The verdict on the copy.
+    #[serde(default)]
+    pub condition: CopyCondition,
     /// The changes that the home has not delivered yet; `null` if the home does not report them.
     pub pending: Option<u64>,
     /// The changes that this copy has not delivered to the home yet; `null` if it does not report them.
@@ -39,13 +72,33 @@ pub struct CopyStatus {
     /// The age in milliseconds beyond which every acknowledged write has been delivered, in both
     /// directions. It grows while a site of the bucket is silent, and is `null` if it is unknown.
     pub lag_ms: Option<u64>,
-    /// The error of the latest delivery if it failed, or the site that does not report its state.
+    /// The error of the latest delivery, the site that is silent, or the damage of the copy.
     pub error: Option<String>,
     /// The time as of which a comparison last found that the copy agrees with the home, in Unix
     /// milliseconds.
     pub agreed_unix_ms: Option<u64>,
     /// The number of keys that differed in the latest comparison.
     pub differences: u64,
+    /// The number of versions whose data the site is known to have lost.
+    #[serde(default)]
+    pub damaged: u64,
+}
+
+impl CopyStatus {
+    fn judge(&self) -> CopyCondition {
+        let is_reported = self.pending.and(self.pending_to_home).and(self.lag_ms).is_some();
+        let is_behind = self.error.is_some() || self.lag_ms >= Some(BEHIND_MS);
+        match self.state {
+            CopyState::Filling => CopyCondition::Filling,
+            CopyState::Failed => CopyCondition::Failed,
+            CopyState::Removing => CopyCondition::Removing,
+            CopyState::Ready if self.damaged > 0 => CopyCondition::Damaged,
+            CopyState::Ready if !is_reported => CopyCondition::Unknown,
+            CopyState::Ready if self.differences > 0 => CopyCondition::Differs,
+            CopyState::Ready if is_behind => CopyCondition::Behind,
+            CopyState::Ready => CopyCondition::Ready,
+        }
+    }
 }
 
 /// A pause of a bucket's writes for a planned switch.
@@ -114,21 +167,29 @@ fn copy_status(
         false if placement.filling.contains(site) => CopyState::Filling,
         false => CopyState::Removing,
     };
-    CopyStatus {
+    let damaged = 0;
+    // Programs that do not know the condition rely on the error.
+    let damage = (damaged > 0)
+        .then(|| format!("site '{site}' has lost the data of {}", counted(damaged, "version")));
+    let status = CopyStatus {
         site: site.to_owned(),
         state,
+        condition: CopyCondition::Unknown,
         pending: sent.as_ref().map(|it| it.pending),
         pending_to_home: received.as_ref().map(|it| it.pending),
         lag_ms: reports.lag_ms(bucket, site),
-        error: sent.into_iter().chain(received).find_map(|it| it.error).or(silence),
+        error: sent.into_iter().chain(received).find_map(|it| it.error).or(silence).or(damage),
         agreed_unix_ms: verification.and_then(|it| it.agreed).map(|time| time.0),
         differences: verification.map_or(0, |it| it.differences),
-    }
+        damaged,
+    };
+    CopyStatus { condition: status.judge(), ..status }
 }
 
 impl Placements {
     /// Returns the placements of all buckets. The list is empty if the cluster is not a site.
-    pub async fn list(&self) -> Vec<BucketPlacement> {
+    #[doc(hidden)]
+    pub async fn list_placements(&self) -> Vec<BucketPlacement> {
         let (buckets, reports) = (self.catalog.registry().buckets(), self.reports().await);
         buckets.iter().filter_map(|it| self.describe(it.name.as_str(), &reports).ok()).collect()
     }
@@ -137,7 +198,8 @@ impl Placements {
     ///
     /// # Errors
     /// Returns an error if the bucket does not exist or the cluster is not a site.
-    pub async fn show(&self, name: &str) -> Result<BucketPlacement, PlacementError> {
+    #[doc(hidden)]
+    pub async fn show_placement(&self, name: &str) -> Result<BucketPlacement, PlacementError> {
         self.describe(name, &self.reports().await)
     }
 
@@ -165,7 +227,8 @@ impl Placements {
     /// # Errors
     /// Returns [`PlacementError::Refused`] if the bucket cannot have the requested placement, and
     /// [`PlacementError::Unavailable`] if the copies would change while the home is unavailable.
-    pub async fn configure(
+    #[doc(hidden)]
+    pub async fn configure_placement(
         &self,
         name: &str,
         request: SetPlacementRequest,
@@ -194,7 +257,7 @@ impl Placements {
             })?;
         }
         self.change(name, &PlacementChange::Configure { copies, mode, stale_reads }, &[]).await?;
-        self.show(name).await
+        self.show_placement(name).await
     }
 
     /// Checks that all data of a bucket can be replicated to another site.
@@ -212,5 +275,34 @@ impl Placements {
             )));
         }
         self.inspect(home, name).await?.check_copyable(name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::{CopyCondition, CopyStatus};
+
+    #[test]
+    fn filled_copy_is_ready_only_without_any_problem() {
+        for (field, value, expected) in [
+            ("lag_ms", json!(14_999), CopyCondition::Ready),
+            ("lag_ms", json!(15_000), CopyCondition::Behind),
+            ("error", json!("timeout"), CopyCondition::Behind),
+            ("pending_to_home", json!(null), CopyCondition::Unknown),
+            ("differences", json!(1), CopyCondition::Differs),
+            ("damaged", json!(1), CopyCondition::Damaged),
+        ] {
+            let mut copy = json!({
+                "site": "west", "state": "ready", "pending": 0, "pending_to_home": 0, "lag_ms": 0,
+                "differences": 0,
+            });
+            copy[field] = value;
+
+            let copy: CopyStatus = serde_json::from_value(copy).unwrap();
+
+            assert_eq!(copy.judge(), expected, "{copy:?}");
+        }
     }
 }

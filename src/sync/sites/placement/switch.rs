@@ -71,7 +71,8 @@ impl Placements {
     /// # Errors
     /// Returns an error if the operation failed. The bucket is then no longer frozen, unless the
     /// principal site is unreachable.
-    pub async fn switch(
+    #[doc(hidden)]
+    pub async fn switch_home(
         self: &Arc<Self>,
         name: &str,
         kind: SwitchKind,
@@ -93,18 +94,19 @@ impl Placements {
                 Progress::Running(phase) => (false, phase),
                 Progress::Finished(()) => (true, String::new()),
             };
-        Ok(SwitchReport { finished, phase, placement: self.show(name).await? })
+        Ok(SwitchReport { finished, phase, placement: self.show_placement(name).await? })
     }
 
     /// Ends the pause of a switch. The home stays where it is at that moment.
     ///
     /// # Errors
     /// Returns an error if the principal site is unreachable.
-    pub async fn cancel_switch(&self, name: &str) -> Result<BucketPlacement, PlacementError> {
+    #[doc(hidden)]
+    pub async fn abort_switch(&self, name: &str) -> Result<BucketPlacement, PlacementError> {
         if let Some(freeze) = self.placed(name)?.1.frozen {
             self.change(name, &PlacementChange::Thaw(freeze), &[]).await?;
         }
-        self.show(name).await
+        self.show_placement(name).await
     }
 }
 

@@ -97,7 +97,8 @@ impl Placements {
     ///
     /// # Errors
     /// Returns an error if the bucket has no complete copy, or a site is unreachable.
-    pub async fn verify(
+    #[doc(hidden)]
+    pub async fn verify_copies(
         self: &Arc<Self>,
         name: &str,
         request: VerifyCopiesRequest,
