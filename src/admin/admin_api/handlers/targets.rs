@@ -199,7 +199,7 @@ fn find(control: &dyn ClusterControl, name: &str) -> Result<Arc<Target>, AdminEr
 async fn describe(control: &dyn ClusterControl, target: Arc<Target>) -> ApiResult<TargetReport> {
     let report = operations(control)?.describe_targets(std::slice::from_ref(&target)).await?.pop();
     let (registry, _) = control.identity_registry()?;
-    let report = report.map(|info| TargetReport::new(info, &target, registry));
+    let report = report.map(|info| TargetReport::new(info, &target, &registry));
     report.ok_or_else(|| AdminError::new(ErrorKind::Internal, "the report is empty"))
 }
 
@@ -208,7 +208,7 @@ async fn list(Call { control, .. }: Call) -> ApiResult<Vec<TargetReport>> {
     let described = operations(&*control)?.describe_targets(&targets).await?;
     let (registry, _) = control.identity_registry()?;
     let pairs = described.into_iter().zip(&targets);
-    Ok(pairs.map(|(info, it)| TargetReport::new(info, it, registry)).collect())
+    Ok(pairs.map(|(info, it)| TargetReport::new(info, it, &registry)).collect())
 }
 
 async fn add(Call { control, input, .. }: Call<0, TargetChange>) -> ApiResult<TargetReport> {
