@@ -228,7 +228,7 @@ pub(super) async fn run(
 fn render_owner(report: &OwnerReport) -> String {
     let OwnerReport { bucket, owner_name, warnings, .. } = report;
     let warnings: String = warnings.iter().map(|it| format!("Warning: {it}.\n")).collect();
-    format!("Bucket {bucket} now belongs to {}.\n{warnings}", owner_name.escape_debug())
+    format!("Bucket {bucket} now belongs to {owner_name}.\n{warnings}")
 }
 
 fn render_buckets(buckets: &[BucketSummary]) -> String {
@@ -356,7 +356,7 @@ fn render_logging(logging: &AccessLogging) -> String {
         Some(LogKeyFormat::PartitionedByEventTime) => ", partitioned by event time",
         Some(LogKeyFormat::PartitionedByDeliveryTime) => ", partitioned by delivery time",
     };
-    let (target, prefix) = (logging.target_bucket.as_str(), logging.target_prefix.escape_debug());
+    let (target, prefix) = (logging.target_bucket.as_str(), &logging.target_prefix);
     format!("  {:<13} to s3://{target}/{prefix}{format}\n", "Access logs")
 }
 

@@ -220,7 +220,7 @@ fn render(status: &ImportStatus) -> String {
         lines.into_iter().filter_map(|(name, value)| Some(format!("  {name:<10} {}\n", value?))),
     );
     let problems = &status.last_pass.as_ref().unwrap_or(&status.current_pass).problems;
-    text.extend(problems.iter().map(|it| format!("  {}: {}\n", it.key.escape_debug(), it.reason)));
+    text.extend(problems.iter().map(|it| format!("  {}: {}\n", it.key, it.reason)));
     text + &match state {
         ImportPhase::Finished => "The bucket no longer uses its origin.\n".to_owned(),
         ImportPhase::Cancelled => {
@@ -246,7 +246,7 @@ fn render_cancel(name: &str, report: &CancelReport) -> String {
             "The import of {name} was not cancelled, because the bucket would lose {bound}{lost}.\n"
         ),
     };
-    text.extend(loss.keys.iter().map(|key| format!("  {}\n", key.escape_debug())));
+    text.extend(loss.keys.iter().map(|key| format!("  {key}\n")));
     if !loss.complete {
         let cause = loss.error.as_deref().unwrap_or("it has too many objects");
         text += &format!("The origin was not examined completely: {cause}.\n");

@@ -17,12 +17,16 @@ use quorate_network::client::{
 };
 use quorate_node::config::Secret;
 
+use super::{OutputFormat, terminal};
+
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Client for the admin API of one node.
 pub(super) struct AdminClient {
     endpoint: Endpoint,
     client: Client,
+    /// The format in which responses are printed.
+    output: OutputFormat,
 }
 
 impl AdminClient {
@@ -59,12 +63,17 @@ impl AdminClient {
                 ),
                 client => client?,
             };
-        Ok(Self { endpoint, client })
+        Ok(Self { endpoint, client, output: OutputFormat::Table })
     }
 
     /// Returns this client with a different response timeout.
     pub(super) fn with_timeout(self, timeout: Duration) -> Self {
         Self { client: self.client.patient(timeout), ..self }
+    }
+
+    /// Returns this client for a command with another output format.
+    pub(super) fn printing(self, output: OutputFormat) -> Self {
+        Self { output, ..self }
     }
 
     /// Calls an endpoint that has neither path parameters nor an input.
@@ -75,8 +84,26 @@ impl AdminClient {
         self.call(endpoint, [], &()).await
     }
 
-    /// Calls an endpoint with its unencoded path parameters and its query or body.
+    /// Calls an endpoint with its unencoded path parameters and its query or body. For table
+    /// output, the strings of the response are escaped.
     pub(super) async fn call<const N: usize, I: Input, R: DeserializeOwned>(
+        &self,
+        endpoint: admin_api::Endpoint<N, I, R>,
+        path: [&str; N],
+        input: &I::Value,
+    ) -> anyhow::Result<R> {
+        let input = serde_json::to_vec(input)?;
+        let mut body = self.request_body(endpoint.operation, &path, input).await?;
+        if self.output == OutputFormat::Table {
+            let mut response: Value = self.parse_response(body)?;
+            terminal::escape_strings(&mut response);
+            body = serde_json::to_vec(&response)?.into();
+        }
+        self.parse_response(body)
+    }
+
+    /// Works like [`Self::call`] without escaping, for a response that is stored or sent back.
+    pub(super) async fn call_verbatim<const N: usize, I: Input, R: DeserializeOwned>(
         &self,
         endpoint: admin_api::Endpoint<N, I, R>,
         path: [&str; N],
@@ -102,7 +129,7 @@ impl AdminClient {
             message if message.is_empty() || message.starts_with('<') => {
                 bail!("{} returned {} for {path}", self.endpoint, response.status)
             }
-            message => bail!("{message}"),
+            message => bail!("{}", terminal::escape(message)),
         }
     }
 
@@ -132,7 +159,10 @@ impl AdminClient {
             return Ok(response.body);
         }
         match serde_json::from_slice::<AdminError>(&response.body) {
-            Ok(error) => Err(error.into()),
+            Ok(mut error) => {
+                error.message = terminal::escape_message(&error.message);
+                Err(error.into())
+            }
             Err(_) => {
                 bail!(
                     "{} returned {}; check that this URL points to the admin API",

@@ -18,6 +18,7 @@ use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
 use super::table::{Table, format_time};
+use super::terminal::escape;
 
 /// Timeout for a full usage count. A count reads every record on every node, and `retire` counts
 /// twice.
@@ -196,7 +197,7 @@ async fn rewrap_pass(admin: &AdminClient, bucket: &str) -> anyhow::Result<Rewrap
     let (mut pass, mut after) = (RewrapTotals::default(), None);
     loop {
         let request = RewrapRequest { bucket: bucket.to_owned(), after };
-        let page = admin.call(endpoints::REWRAP, [], &request).await?;
+        let page = admin.call_verbatim(endpoints::REWRAP, [], &request).await?;
         pass.seen += page.seen;
         pass.rewrapped += page.rewrapped;
         pass.left.extend(page.left.into_iter().map(|left| format!("{bucket}/{left}")));
@@ -208,7 +209,7 @@ async fn rewrap_pass(admin: &AdminClient, bucket: &str) -> anyhow::Result<Rewrap
 }
 
 fn indented(lines: impl Iterator<Item = impl AsRef<str>>) -> String {
-    lines.map(|line| format!("  {}\n", line.as_ref())).collect()
+    lines.map(|line| format!("  {}\n", escape(line.as_ref()))).collect()
 }
 
 fn render_total(total: &RewrapTotals) -> String {

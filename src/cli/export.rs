@@ -16,6 +16,7 @@ use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
 use super::table::Table;
+use super::terminal::escape;
 
 /// The environment variable that provides the passphrase if no file does.
 const PASSPHRASE_VARIABLE: &str = "QUORATE_EXPORT_PASSPHRASE";
@@ -104,14 +105,14 @@ pub(super) async fn export(
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
     let request = ExportRequest { passphrase: passphrase(args.passphrase_file.as_deref())? };
-    let file = admin.call(endpoints::EXPORT_CLUSTER, [], &request).await?;
+    let file = admin.call_verbatim(endpoints::EXPORT_CLUSTER, [], &request).await?;
     let mut stderr = std::io::stderr();
     if file.protection == ExportProtection::ClusterSecret {
         let note = "note: an import of this export needs this cluster's cluster.secret; store that \
                     secret outside the cluster, or use --passphrase-file";
         drop(writeln!(stderr, "{note}"));
     }
-    for entry in &file.omitted {
+    for entry in file.omitted.iter().map(|entry| escape(entry)) {
         drop(writeln!(stderr, "warning: omitted {entry}, which the node cannot decrypt"));
     }
     let exit = if file.omitted.is_empty() { Exit::Ok } else { Exit::Warn };

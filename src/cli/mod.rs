@@ -61,6 +61,7 @@ mod status;
 mod stop_check;
 mod table;
 mod target;
+mod terminal;
 mod trace;
 mod transfers;
 mod upgrade;
@@ -147,10 +148,12 @@ impl GlobalArgs {
     fn admin(&self) -> anyhow::Result<AdminClient> {
         let token = self.token.clone().map(Secret::new);
         if let Some(url) = &self.admin_url {
-            return AdminClient::with_trust(url, token, &self.trust());
+            return Ok(AdminClient::with_trust(url, token, &self.trust())?.printing(self.output));
         }
         let config = ConfigSource::local_config();
-        AdminClient::new(&local_url(config.admin.listen), token.or(config.admin.token))
+        let client =
+            AdminClient::new(&local_url(config.admin.listen), token.or(config.admin.token))?;
+        Ok(client.printing(self.output))
     }
 }
 
@@ -268,13 +271,14 @@ pub fn run() -> ExitCode {
     match execute(cli) {
         Ok(report) => {
             // A closed pipe (for example, `| head`) is not a failure.
-            drop(std::io::stdout().write_all(report.text.as_bytes()));
+            drop(std::io::stdout().write_all(terminal::escape_lines(&report.text).as_bytes()));
             report.exit.into()
         }
         Err(error) => {
-            drop(writeln!(std::io::stderr(), "error: {}", with_causes(error.as_ref())));
+            let message = terminal::escape_lines(&with_causes(error.as_ref()));
+            drop(writeln!(std::io::stderr(), "error: {message}"));
             if let Some(next) = next_step(&error) {
-                drop(writeln!(std::io::stderr(), "Next: {next}"));
+                drop(writeln!(std::io::stderr(), "Next: {}", terminal::escape(next)));
             }
             Exit::Failed.into()
         }

@@ -112,16 +112,13 @@ fn row(object: &ListedObject) -> [String; 6] {
         ObjectPart::Replicas => "replicas",
         ObjectPart::Fragments => "fragments",
     };
-    // A key may contain line breaks and terminal escape sequences.
-    let printable =
-        |c: char| if c.is_control() { c.escape_default().collect() } else { c.to_string() };
     [
         state.to_owned(),
         format!("{} of {} {part}", object.available, object.wanted),
         object.size.to_string(),
         or_dash(object.version_id.clone()),
         object.bucket.clone(),
-        object.key.chars().map(printable).collect(),
+        object.key.clone(),
     ]
 }
 

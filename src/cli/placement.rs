@@ -19,6 +19,7 @@ use super::OutputFormat;
 use super::client::AdminClient;
 use super::placement_output as render;
 use super::report::{Exit, Report};
+use super::terminal::escape;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum PlacementCommand {
@@ -170,7 +171,7 @@ pub(super) fn append(
 /// Prints the phase of a running operation to stderr, unless it is the phase that was `shown` last.
 fn show_phase(bucket: &str, phase: String, shown: &mut String) {
     if phase != *shown {
-        drop(writeln!(std::io::stderr(), "{bucket}: {phase}"));
+        drop(writeln!(std::io::stderr(), "{bucket}: {}", escape(&phase)));
         *shown = phase;
     }
 }

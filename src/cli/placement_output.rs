@@ -1,5 +1,4 @@
-//! The text output of the commands on the sites of buckets. Object keys are escaped, because
-//! clients choose them.
+//! The text output of the commands on the sites of buckets.
 
 use std::net::IpAddr;
 
@@ -198,12 +197,7 @@ pub(super) fn comparisons(reports: &[CopiesReport]) -> String {
         lines.push(format!("{bucket}: site {site} {result} ({versions}, {pending} in transit)\n"));
         lines.extend(copy.differences.iter().map(|it| {
             let version = it.version_id.as_ref().map(|id| format!(" (version {id})"));
-            format!(
-                "  {:<9} {}{}\n",
-                it.difference,
-                it.key.escape_debug(),
-                version.unwrap_or_default()
-            )
+            format!("  {:<9} {}{}\n", it.difference, it.key, version.unwrap_or_default())
         }));
     }
     match lines.is_empty() {
@@ -229,11 +223,11 @@ pub(super) fn conflicts(report: &ConflictReport) -> String {
         table.row([
             it.site.clone(),
             it.bucket.clone(),
-            it.key.escape_debug().to_string(),
+            it.key.clone(),
             it.kind.name().to_owned(),
             format_time(it.written_unix_ms),
             ByteCount(it.size).to_string(),
-            format!("s3://{}/{}", it.saved_bucket, it.saved_key.escape_debug()),
+            format!("s3://{}/{}", it.saved_bucket, it.saved_key),
         ]);
     }
     format!(

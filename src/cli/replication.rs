@@ -179,7 +179,7 @@ fn render_comparison(bucket: &str, comparison: &ReplicaComparison) -> String {
             ReplicaMismatch::Extra => "extra",
             ReplicaMismatch::Different => "different",
         };
-        let key = difference.key.escape_debug().to_string();
+        let key = difference.key.clone();
         table.row([kind.to_owned(), key, or_dash(difference.version_id.as_ref())]);
     }
     if *differing > 0 {

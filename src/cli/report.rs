@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use serde::Serialize;
 
 use super::OutputFormat;
+use super::terminal::escape_json;
 
 /// Exit status of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +54,7 @@ impl Report {
     ) -> anyhow::Result<Self> {
         Ok(Self::text(match output {
             OutputFormat::Table => render(value),
-            OutputFormat::Json => serde_json::to_string_pretty(value)? + "\n",
+            OutputFormat::Json => escape_json(&serde_json::to_string_pretty(value)?) + "\n",
         }))
     }
 

@@ -30,6 +30,7 @@ use super::config_source::{
 use super::log_queue::{self, QueuedStderr};
 use super::minio::MinioFlags;
 use super::report::{Exit, Report};
+use super::terminal::EscapedFields;
 use super::value_parsers;
 
 #[derive(Args, Debug)]
@@ -171,7 +172,7 @@ fn start_logging(log: &Log, reloader: &Reloader) -> anyhow::Result<()> {
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal());
     match log.format {
-        LogFormat::Text => filtered.with(output).try_init(),
+        LogFormat::Text => filtered.with(output.fmt_fields(EscapedFields)).try_init(),
         LogFormat::Json => filtered.with(output.json()).try_init(),
     }
     .map_err(|error| anyhow!("cannot initialize logging: {error}"))?;

@@ -13,6 +13,7 @@ use super::OutputFormat;
 use super::client::AdminClient;
 use super::node::parse_member_name;
 use super::report::{Exit, Report};
+use super::terminal::escape;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -60,7 +61,7 @@ pub(super) async fn run(
         };
         let line = format!("Waiting: {reason}");
         if line != shown {
-            drop(writeln!(std::io::stderr(), "{line}"));
+            drop(writeln!(std::io::stderr(), "{}", escape(&line)));
             shown = line;
         }
         clock.sleep(POLL_INTERVAL).await;

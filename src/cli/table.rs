@@ -5,6 +5,8 @@ use time::macros::format_description;
 
 use quorate_base::types::counted;
 
+use super::terminal::escape;
+
 /// Text table with a header row and aligned columns.
 pub(super) struct Table {
     header: Vec<String>,
@@ -18,9 +20,9 @@ impl Table {
         Self { header: header.iter().map(|name| (*name).to_owned()).collect(), rows: Vec::new() }
     }
 
-    /// Adds a row. Missing cells are left empty.
+    /// Adds a row and escapes its cells. Missing cells are left empty.
     pub(super) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        self.rows.push(cells.into_iter().collect());
+        self.rows.push(cells.into_iter().map(|cell| escape(&cell)).collect());
     }
 
     /// Renders the table, with a newline after every row.

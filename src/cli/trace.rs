@@ -8,7 +8,6 @@ use clap::{Args, ValueEnum};
 use quorate_admin::admin_api::endpoints;
 use quorate_admin::admin_api::trace::{
     LoadCounts, LoadGrouping, LoadOrder, TraceFilter, TraceQuery, TraceReport, TracedRequest,
-    printable,
 };
 use quorate_base::env::{Clock as _, Entropy as _, OsClock, OsEntropy};
 use quorate_base::types::ByteCount;
@@ -18,6 +17,7 @@ use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::Report;
 use super::table::{Table, or_dash, percent};
+use super::terminal::escape;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -159,7 +159,7 @@ pub(super) async fn run(
 }
 
 fn lines(lines: &[String]) -> String {
-    lines.iter().map(|line| printable(line) + "\n").collect()
+    lines.iter().map(|line| escape(line) + "\n").collect()
 }
 
 /// Ends the line, and escapes all characters beyond ASCII, because terminals interpret some of them.
@@ -248,7 +248,7 @@ fn render_top(report: &TraceReport, title: &'static str) -> String {
             bandwidth(row.bytes_received),
             bandwidth(row.bytes_sent),
             format!("{:.1} ms", row.duration_us as f64 / 1e3 / row.requests.max(1) as f64),
-            printable(&row.name),
+            row.name.clone(),
         ]);
     }
     table.render()

@@ -29,6 +29,7 @@ use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::{Exit, Report};
 
+use super::terminal::escape;
 use export::Export;
 use plan::Plan;
 
@@ -133,8 +134,7 @@ fn render(outcome: &Outcome, exit: Exit) -> String {
     let mut text = String::new();
     for RejectedEntity { kind, name, reason } in skipped {
         let line = format!("Cannot import the {} '{name}': {reason}", noun(*kind));
-        // The export is untrusted, so a terminal must not act on its control characters.
-        text.extend(line.chars().map(|it| if it.is_control() { ' ' } else { it }));
+        text += &escape(&line);
         text.push('\n');
     }
     let counts = format!(

@@ -20,6 +20,7 @@ use quorate_admin::admin_api::{DEFAULT_ACCOUNT, DeleteQuery, Endpoint, Input, Qu
 use super::OutputFormat;
 use super::client::AdminClient;
 use super::report::Report;
+use super::terminal::escape;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum IdentityCommand {
@@ -194,22 +195,13 @@ fn render_fields(fields: &[(&str, String)]) -> String {
 /// Renders a policy document under a heading.
 fn render_document(heading: &str, document: &str) -> String {
     let lines = document.trim().lines().map(|line| line.replace('\t', "  "));
-    let body: String = lines.map(|line| format!("  {}\n", escape_controls(&line))).collect();
+    let body: String = lines.map(|line| format!("  {}\n", escape(&line))).collect();
     format!("\n{heading}:\n{body}")
 }
 
 /// Returns text from an account for a table cell, or a dash if the text is empty.
 fn printable(text: &str) -> String {
-    if text.is_empty() { "-".to_owned() } else { escape_controls(text) }
-}
-
-/// Escapes control characters. Tenants write these texts, and a terminal must not act on them.
-fn escape_controls(text: &str) -> String {
-    let escape = |character: char| match character.is_control() {
-        true => character.escape_default().to_string(),
-        false => character.to_string(),
-    };
-    text.chars().map(escape).collect()
+    if text.is_empty() { "-".to_owned() } else { escape(text) }
 }
 
 #[cfg(test)]

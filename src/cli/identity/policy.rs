@@ -13,9 +13,8 @@ use quorate_admin::admin_api::{
 };
 
 use super::document::read_policy;
-use super::{
-    AccountClient, Force, Resource, escape_controls, printable, render_document, render_fields,
-};
+use super::{AccountClient, Force, Resource, printable, render_document, render_fields};
+use crate::cli::terminal::escape_json;
 
 #[derive(Subcommand, Debug)]
 pub(in crate::cli) enum PolicyCommand {
@@ -123,9 +122,9 @@ async fn show(
     let id = version.as_deref().unwrap_or(&policy.default_version);
     let version = policy.versions.iter().find(|version| version.id == id).with_context(|| {
         let next = client.next(&format!("quorate policy info {name}"));
-        format!("policy '{name}' has no version '{}'\n{}", escape_controls(id), next.trim_end())
+        format!("policy '{name}' has no version '{id}'\n{}", next.trim_end())
     })?;
-    Ok(Report::text(format!("{}\n", version.document.trim_end())))
+    Ok(Report::text(escape_json(version.document.trim_end()) + "\n"))
 }
 
 fn kind(policy: &PolicyInfo) -> String {

@@ -26,6 +26,7 @@ use super::OutputFormat;
 use super::report::{Exit, Report};
 use super::table::{Table, format_time};
 
+use super::terminal::escape;
 use client::{ClientArgs, KvApiError, KvClient, KvRequest};
 use documents::{Entry, Page, Tagged, Values, WriteResult};
 use operations::{BatchArgs, CreateBucketArgs, DeleteArgs, MemberArgs, UpdateArgs, WaitArgs};
@@ -312,15 +313,6 @@ fn shell_quote(text: &str) -> String {
     }
 }
 
-/// Escapes control characters in `key`, because a key written by another client could contain
-/// terminal escape sequences.
-fn escape_key(key: &str) -> String {
-    match key.chars().any(char::is_control) {
-        true => key.escape_debug().to_string(),
-        false => key.to_owned(),
-    }
-}
-
 /// Returns the start of a base64-encoded value, or a placeholder if the value is not printable
 /// text.
 fn preview(value: &str) -> String {
@@ -430,17 +422,17 @@ fn render(args: &ListArgs, page: &Page) -> String {
         match entry {
             Entry::Prefix { prefix } => {
                 last = prefix;
-                table.row([escape_key(prefix)]);
+                table.row([prefix.clone()]);
             }
             Entry::Key { key, siblings, bytes, stamp, .. } => {
                 last = key;
                 let written = written_at(stamp);
-                table.row([escape_key(key), siblings.to_string(), bytes.to_string(), written]);
+                table.row([key.clone(), siblings.to_string(), bytes.to_string(), written]);
             }
         }
     }
     let more = match page.next {
-        Some(_) if escape_key(last) != last => {
+        Some(_) if escape(last) != last => {
             "More keys exist. Increase --limit to list them.\n".to_owned()
         }
         Some(_) => format!("More keys exist. Next: {}\n", list_after(args, last)),
@@ -469,7 +461,7 @@ fn list_after(args: &ListArgs, last: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::{
-        Entry, KeyArgs, ListArgs, Page, Values, escape_key, preview, render, render_siblings,
+        Entry, KeyArgs, ListArgs, Page, Values, escape, preview, render, render_siblings,
         shell_quote, written_at,
     };
     use crate::cli::kv::documents::Value;
@@ -523,8 +515,8 @@ mod tests {
 
     #[test]
     fn keys_are_escaped_for_terminal_and_shell() {
-        assert_eq!(escape_key("a\u{1b}[2J\nb"), r"a\u{1b}[2J\nb");
-        assert_eq!(escape_key("ü b"), "ü b");
+        assert_eq!(escape("a\u{1b}[2J\nb"), r"a\u{1b}[2J\nb");
+        assert_eq!(escape("ü b"), "ü b");
         assert_eq!(shell_quote("a;b's"), r"'a;b'\''s'");
         assert_eq!(shell_quote("a/b.c"), "a/b.c");
     }

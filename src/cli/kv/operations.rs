@@ -21,7 +21,8 @@ use quorate_network::client::{HttpResponse, KvPrecondition};
 use quorate_registry::settings::KvMode;
 
 use super::client::{ClientArgs, KvClient, KvRequest};
-use super::{KeyArgs, Page, Pairs, WriteArgs, escape_key, level_query, preview, read_value};
+use super::{KeyArgs, Page, Pairs, WriteArgs, level_query, preview, read_value};
+use crate::cli::terminal::escape;
 
 /// The number of keys that the preview of a prefix deletion names.
 const PREVIEW_KEYS: usize = 10;
@@ -168,7 +169,7 @@ pub(super) fn report_typed(
     let typed = TypedValue { etag: response.header("etag"), ..parse(response)? };
     Report::formatted(output, &typed, |typed| match &typed.value {
         Value::Array(members) => {
-            members.iter().filter_map(Value::as_str).map(|it| escape_key(it) + "\n").collect()
+            members.iter().filter_map(Value::as_str).map(|it| escape(it) + "\n").collect()
         }
         number => format!("{number}\n"),
     })
@@ -222,8 +223,8 @@ fn render_results(results: &[Value]) -> String {
             }
             (None, None) => result.get("value").map(Value::to_string).unwrap_or_default(),
         };
-        let key = escape_key(result["key"].as_str().unwrap_or_default());
-        table.row([key, result["status"].to_string(), escape_key(&summary)]);
+        let key = escape(result["key"].as_str().unwrap_or_default());
+        table.row([key, result["status"].to_string(), summary]);
     }
     table.render()
 }
@@ -261,7 +262,7 @@ async fn preview_deletion(
         let page: Page = parse(&client.send(request).await?)?;
         count += page.entries.len() as u64;
         let shown = page.entries.iter().take(PREVIEW_KEYS - names.len());
-        names.extend(shown.map(|entry| format!("  {}\n", escape_key(entry.name()))));
+        names.extend(shown.map(|entry| format!("  {}\n", escape(entry.name()))));
         token = page.next;
         if token.is_none() {
             break;

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use crate::cli::terminal::escape;
 use quorate_base::types::{ByteCount, counted};
 
 /// The maximum number of changes, and of failures, that a summary lists.
@@ -84,14 +85,14 @@ impl Summary {
         for Entry { key, action } in
             self.changes.iter().filter(|_| self.dry_run).chain(&self.failures)
         {
-            let key = key.escape_debug();
+            let key = escape(key);
             text += &match action {
                 Action::Restore { version_id, .. } => {
                     format!("restore  {key} (version {version_id})\n")
                 }
                 Action::Delete => format!("delete   {key}\n"),
                 Action::Keep | Action::Unchanged => format!("keep     {key}\n"),
-                Action::Fail { reason } => format!("FAILED   {key}: {reason}\n"),
+                Action::Fail { reason } => format!("FAILED   {key}: {}\n", escape(reason)),
             };
         }
         if (self.dry_run && self.changes.len() == LISTED_MAX) || self.failures.len() == LISTED_MAX {
