@@ -395,6 +395,11 @@ pub const NAMED: &[Bug] = &[
         "a key is not imported",
     ),
     test(
+        ("import-in-one-write", "An import stores an object in one write of any duration."),
+        ("strong", "import::copy_outlasts_the_purge_lag"),
+        "the copy is rejected",
+    ),
+    test(
         ("import-trusts-tag-count", "Tags are read only if the origin sends their count."),
         ("strong", "foreign_store::import_lists_and_copies_every_key_with_its_tags"),
         "tags are lost",

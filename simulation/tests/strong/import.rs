@@ -2,9 +2,16 @@
 //! planted bug.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use quorate_base::env::UnixMillis;
-use quorate_catalog::{DeletionRequest, OriginObject, WriteCondition};
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::future::join;
+
+use quorate_base::env::{Clock, UnixMillis};
+use quorate_catalog::{
+    BodyError, BodySource, DeletionRequest, ListUploads, OriginObject, VerifiedBody, WriteCondition,
+};
 use quorate_cluster::tables::Level;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, SubscriptionRules};
@@ -64,6 +71,56 @@ fn copy_in_flight_at_the_end_of_the_import_is_rejected() {
         delete(&harness, &ended, "deleted").await;
 
         assert!(!copy(&harness, &importing, "deleted").await);
+        assert_eq!(harness.text(2, "deleted").await, None);
+    });
+}
+
+/// A body that yields one byte every 20 seconds. A space ends a part.
+struct SlowBody(Arc<dyn Clock>, std::str::Bytes<'static>);
+
+#[async_trait]
+impl BodySource for SlowBody {
+    fn length(&self) -> Option<u64> {
+        None
+    }
+
+    async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
+        let Some(byte) = self.1.next().filter(|byte| *byte != b' ') else { return Ok(None) };
+        self.0.sleep(Duration::from_secs(20)).await;
+        Ok(Some(vec![byte].into()))
+    }
+
+    fn verify(&mut self) -> Result<VerifiedBody, BodyError> {
+        TextBody::new("").verify()
+    }
+}
+
+#[test]
+fn copy_outlasts_the_purge_lag() {
+    with_cluster(96, Level::Strong, |harness| async move {
+        let (bucket, node) = (set_imports(&harness, &["origin"]).await, harness.node(3));
+        let uploads = node.catalog.uploads();
+        let copy = async |name: &str| {
+            let listed = OriginObject::listed(10, "etag-2".to_owned(), UnixMillis(1_000));
+            let object = OriginObject { parts: vec![4, 6], ..listed };
+            let mut body = SlowBody(Arc::clone(&node.environment().clock), "slow origin".bytes());
+            Box::pin(uploads.import_in_chunks(&bucket, &key(name), object, &mut body))
+                .await
+                .unwrap()
+        };
+        let deletion = async {
+            harness.sleep(5).await;
+            delete(&harness, &bucket, "deleted").await;
+        };
+
+        let (stored, ()) = Box::pin(join(join(copy("slow"), copy("deleted")), deletion)).await;
+
+        assert_eq!(stored, (true, false));
+        let request = ListUploads { max: 1, ..ListUploads::default() };
+        assert_eq!(Box::pin(uploads.list(&bucket, &request)).await.unwrap().uploads, []);
+        harness.sleep(100).await;
+        let expected = ("sloworigin".to_owned(), "etag-2".to_owned());
+        assert_eq!(harness.get(2, "slow").await.unwrap(), expected);
         assert_eq!(harness.text(2, "deleted").await, None);
     });
 }

@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::body::BodySource;
 use crate::error::CatalogError;
-use crate::objects::extent_write_params;
 use crate::records::{NewObject, UploadSummary};
-use crate::row_keys::{parse_upload_key, upload_row, uploads_of_key};
-use crate::rows::{UploadKind, UploadRow, UploadState};
+use crate::row_keys::{parse_upload_key, uploads_of_key};
+use crate::rows::UploadRow;
+use crate::uploads::{CHUNKS_MAX, StagedBody};
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{decode_format, encode_message};
 use quorate_base::types::{Key, UploadId};
@@ -32,9 +32,6 @@ const TIME_BYTES: usize = 6;
 
 /// The number of bytes at the start of a staging upload's ID that are not random.
 const PREFIX_BYTES: usize = 13;
-
-/// The maximum number of chunks of one object.
-const CHUNKS_MAX: u16 = 10_000;
 
 /// The age at which another transfer of the same key aborts a staging upload.
 const ABANDONED_AFTER: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -82,16 +79,9 @@ impl ReplicaReceiver<'_> {
             let chunks = parts.iter().map(|part| part.summary.number).collect();
             return Ok(StagedReplica { upload, chunks });
         }
-        let context = self.catalog.coordinator.context();
-        let mut id = context.entropy.next_id();
-        id[..PREFIX_BYTES].copy_from_slice(&prefix);
-        let upload = UploadId::from_bytes(id);
         let (class, encryption) = (Some(self.class_for(object)), self.encryption_for(key, object));
         let object = NewObject { class, encryption: encryption.await?, ..NewObject::default() };
-        let (initiated, state) = (context.clock.wall(), UploadState::Open);
-        let (row, kind) =
-            (upload_row(self.bucket, key, upload), UploadKind::Upload { initiated, object, state });
-        Box::pin(uploads.write_upload(self.bucket, &row, kind, context.now())).await?;
+        let upload = uploads.open_staging((self.bucket, key), &prefix, object).await?;
         Ok(StagedReplica { upload, chunks: Vec::new() })
     }
 
@@ -192,22 +182,8 @@ impl ReplicaReceiver<'_> {
             self.discard_staged(key, upload).await?;
             return Err(CatalogError::NoSuchUpload.into());
         }
-        let mut extents = Vec::new();
-        for part in &parts {
-            extents.extend(catalog.extents_of(bucket, &part.body).await?);
-        }
-        let params = extent_write_params(bucket, key, started_at);
-        let location = Box::pin(catalog.body_location(params, extents)).await?;
-        // The upload is read last. If it is still open, its parts outlive the write that follows by
-        // at least the read grace period.
-        let NewObject { class, encryption, .. } =
-            catalog.uploads().get(bucket, key, upload).await?.object;
-        let encryption = encryption.map(|encryption| {
-            let mut stored = encryption.with_salts(parts.iter().filter_map(|it| it.salt).collect());
-            stored.sizes = sizes;
-            Box::new(stored)
-        });
-        let class = class.unwrap_or_default();
+        let StagedBody { location, class, encryption } =
+            catalog.uploads().join_chunks((bucket, key), upload, &parts, started_at).await?;
         Ok(ReceivedBody { location, inline: Bytes::new(), class, encryption })
     }
 }

@@ -27,7 +27,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::types::Key;
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::{ChangeSource, DefaultKey, StorageAmount, SubscriptionId};
+use quorate_registry::settings::{ChangeSource, DefaultKey, StorageAmount, Subscription};
 
 use super::bodies::SmallBodies;
 use super::list::{ListEntry, ListObjects, ListPage};
@@ -69,11 +69,8 @@ impl Catalog {
         if let (Some(stored), Some(original)) = (&mut metadata.encryption, encryption) {
             Box::pin(self.follow_rotation(bucket, key, stored, *original)).await;
         }
-        self.check_master_key_exists(metadata.encryption.as_deref())?;
         let new = RecordUpdate { object: Some(metadata), inline, ..RecordUpdate::default() };
-        let source = ChangeSource::Import(import.target.clone());
-        let catalog = self.with_context(WriteContext::of(source));
-        let commit = catalog.commit_imported((bucket, key), import.id, new, started_at);
+        let commit = self.commit_imported((bucket, key), import, new, started_at);
         let is_stored = Box::pin(commit).await?;
         if is_stored {
             reservation.done();
@@ -110,13 +107,16 @@ impl Catalog {
         Ok(Bytes::new())
     }
 
-    async fn commit_imported(
+    pub(crate) async fn commit_imported(
         &self,
         (bucket, key): (&BucketRecord, &Key),
-        import: SubscriptionId,
+        import: &Subscription,
         new: RecordUpdate,
         started_at: HybridTime,
     ) -> Result<bool, CatalogError> {
+        self.check_master_key_exists(new.object.as_ref().and_then(|it| it.encryption.as_deref()))?;
+        let source = ChangeSource::Import(import.target.clone());
+        let (catalog, import) = (self.with_context(WriteContext::of(source)), import.id);
         let update = Arc::new(move |current: Option<&ObjectRow>, _: &Bytes| {
             let is_empty = current.is_none_or(|row| row.object.is_none());
             match is_vacant(current, import)
@@ -132,7 +132,7 @@ impl Catalog {
             if !is_running && !is_planted(Mutation::ImportAfterEnd) {
                 return Ok(false);
             }
-            let result = self.update_object_row(&bucket, key, update.clone(), started_at).await;
+            let result = catalog.update_object_row(&bucket, key, update.clone(), started_at).await;
             match result {
                 Ok(_) => return Ok(true),
                 Err(CatalogError::ConditionFailed) => return Ok(false),
@@ -148,7 +148,7 @@ impl Catalog {
 
     /// Creates the encryption that the bucket's default requires. Like any other copy of an
     /// encrypted object, the copy of an object that the origin encrypts is encrypted.
-    async fn import_encryption(
+    pub(crate) async fn import_encryption(
         &self,
         bucket: &BucketRecord,
         key: &Key,
@@ -230,7 +230,7 @@ impl Catalog {
 
 /// Stores the checksums of the whole object that the end of its body has confirmed, unless the
 /// origin's description already had some.
-fn adopt_checksums(metadata: &mut StoredObject, confirmed: Vec<Checksum>) {
+pub(crate) fn adopt_checksums(metadata: &mut StoredObject, confirmed: Vec<Checksum>) {
     if metadata.all_checksums().is_empty() {
         (metadata.checksums, metadata.later_checksums) = split_by_compatibility(confirmed);
     }

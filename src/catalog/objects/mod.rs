@@ -36,4 +36,5 @@ pub(super) use body_swap::BodySwap;
 #[cfg(test)]
 pub(super) use get::decode_manifest;
 pub(super) use get::load_manifest;
+pub(super) use import::adopt_checksums;
 pub(super) use sloppy_bodies::queue_sloppy_body;

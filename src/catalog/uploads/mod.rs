@@ -7,12 +7,14 @@ mod composite;
 mod conditional_completion;
 mod current_record;
 mod handle;
+mod import;
 mod late_encryption;
 mod list;
 mod lookup;
 mod object_checksum;
 mod parts;
 mod preparation;
+mod staging;
 mod transition;
 
 pub use assembly::CompletionRequest;
@@ -21,3 +23,5 @@ pub use list::{ListParts, ListUploads, PartsPage, UploadsPage};
 pub use object_checksum::ExpectedChecksum;
 pub use parts::{CompletedPart, NewPart};
 pub use preparation::PreparedCompletion;
+
+pub(super) use staging::{CHUNKS_MAX, StagedBody};

@@ -218,6 +218,9 @@ impl Importer {
     /// Removes the subscription that `bucket` has, but not that of a later import.
     pub(super) async fn unsubscribe(&self, bucket: &BucketRecord) -> Result<(), ImportError> {
         let id = running_import(bucket)?.id;
+        if let Err(error) = Box::pin(self.catalog.uploads().abort_import_uploads(bucket)).await {
+            log::warn!(bucket = %bucket.name, %error, "failed to abort the uploads of an import");
+        }
         let remove = |settings: &mut BucketSettings| {
             if settings.subscriptions.get(id).is_some() {
                 settings.subscriptions.replace(Purpose::Import, Vec::new());

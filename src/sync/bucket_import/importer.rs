@@ -31,6 +31,9 @@ use crate::target_clients::S3Clients;
 /// Size up to which a read waits for the object's copy, in bytes. A GET streams a larger object from
 /// the origin while it is copied in the background.
 const AWAITED_BYTES_MAX: u64 = 4 << 20;
+/// Size up to which an object is stored in one write, in bytes. At the lowest rate that an origin
+/// may have, that write takes 18 minutes.
+const SINGLE_WRITE_BYTES_MAX: u64 = 4 << 20;
 /// Maximum number of concurrent copies on one node.
 const COPIES_MAX: usize = 128;
 /// Number of concurrent copies at which a read no longer starts a copy in the background.
@@ -185,7 +188,11 @@ impl Importer {
             return Ok(CopyOutcome::Absent);
         };
         let size = object.size;
-        if !self.catalog.store_imported(bucket, key, object, &mut body).await? {
+        let store = match size > SINGLE_WRITE_BYTES_MAX {
+            true => self.catalog.uploads().import_in_chunks(bucket, key, object, &mut body).boxed(),
+            false => self.catalog.store_imported(bucket, key, object, &mut body).boxed(),
+        };
+        if !store.await? {
             return Ok(CopyOutcome::Superseded);
         }
         metrics::COPIED_BYTES.inc_by(size);

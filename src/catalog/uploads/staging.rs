@@ -1,0 +1,71 @@
+//! Staging uploads, whose parts are the chunks of an object that the cluster copies itself. Such an
+//! upload is never completed. Its owner references the parts from a record, and then aborts it.
+
+use crate::encryption::Encryption;
+use crate::error::CatalogError;
+use crate::objects::extent_write_params;
+use crate::records::NewObject;
+use crate::row_keys::upload_row;
+use crate::rows::{BodyLocation, UploadKind, UploadState};
+use quorate_base::causality::HybridTime;
+use quorate_base::types::{Key, UploadId};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::StorageClass;
+
+use super::handle::Uploads;
+use super::parts::StoredPart;
+
+/// The maximum number of chunks of one object.
+pub(crate) const CHUNKS_MAX: u16 = 10_000;
+
+/// The joined chunks of a staging upload.
+pub(crate) struct StagedBody {
+    pub(crate) location: BodyLocation,
+    pub(crate) class: StorageClass,
+    pub(crate) encryption: Option<Box<Encryption>>,
+}
+
+impl Uploads<'_> {
+    /// Creates a staging upload whose ID starts with `prefix`.
+    pub(crate) async fn open_staging(
+        self,
+        (bucket, key): (&BucketRecord, &Key),
+        prefix: &[u8],
+        object: NewObject,
+    ) -> Result<UploadId, CatalogError> {
+        let context = self.catalog.coordinator.context();
+        let mut id = context.entropy.next_id();
+        id[..prefix.len()].copy_from_slice(prefix);
+        let upload = UploadId::from_bytes(id);
+        let (initiated, state) = (context.clock.wall(), UploadState::Open);
+        let (row, kind) =
+            (upload_row(bucket, key, upload), UploadKind::Upload { initiated, object, state });
+        Box::pin(self.write_upload(bucket, &row, kind, context.now())).await?;
+        Ok(upload)
+    }
+
+    /// Builds a body from `parts`, without copying data.
+    pub(crate) async fn join_chunks(
+        self,
+        (bucket, key): (&BucketRecord, &Key),
+        upload: UploadId,
+        parts: &[StoredPart],
+        started_at: HybridTime,
+    ) -> Result<StagedBody, CatalogError> {
+        let mut extents = Vec::new();
+        for part in parts {
+            extents.extend(self.catalog.extents_of(bucket, &part.body).await?);
+        }
+        let params = extent_write_params(bucket, key, started_at);
+        let location = Box::pin(self.catalog.body_location(params, extents)).await?;
+        // The upload is read last. If it is still open, its parts outlive the write that follows by
+        // at least the read grace period.
+        let NewObject { class, encryption, .. } = self.get(bucket, key, upload).await?.object;
+        let encryption = encryption.map(|encryption| {
+            let mut stored = encryption.with_salts(parts.iter().filter_map(|it| it.salt).collect());
+            stored.sizes = parts.iter().map(|part| part.summary.size).collect();
+            Box::new(stored)
+        });
+        Ok(StagedBody { location, class: class.unwrap_or_default(), encryption })
+    }
+}
