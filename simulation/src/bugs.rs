@@ -400,6 +400,11 @@ pub const NAMED: &[Bug] = &[
         "the copy is rejected",
     ),
     test(
+        ("import-trusts-hiding-origin", "An import from MinIO finishes by itself."),
+        ("strong", "foreign_store::import_from_a_store_that_hides_keys_waits_for_the_operator"),
+        "a hidden key is left behind",
+    ),
+    test(
         ("import-trusts-tag-count", "Tags are read only if the origin sends their count."),
         ("strong", "foreign_store::import_lists_and_copies_every_key_with_its_tags"),
         "tags are lost",

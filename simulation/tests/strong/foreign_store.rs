@@ -31,6 +31,8 @@ enum Store {
     Finite,
     /// The last page refers to the first page.
     Cyclic,
+    /// MinIO behind a proxy that removes the `Server` header.
+    Minio,
 }
 
 impl Store {
@@ -64,6 +66,9 @@ impl Outbound for Store {
         let query = request.uri().query().unwrap_or_default();
         let (status, body) = match request.uri().path().strip_prefix("/old/") {
             _ if request.method() == Method::POST => (405, String::new()),
+            None if matches!(self, Self::Minio) && query.contains("%2F%2F") => {
+                (400, "<Error><Code>XMinioInvalidObjectName</Code></Error>".to_owned())
+            }
             None => (200, self.listing(query)),
             Some(_) if query.starts_with("tagging") => (200, TAGS.to_owned()),
             Some("a/large") => (200, "x".repeat(5 << 20)),
@@ -175,6 +180,22 @@ fn import_keeps_the_unlisted_objects_that_it_served() {
         assert_eq!(import.scan().await.state, ImportPhase::Finished);
 
         assert_eq!(import.keys().await[..3], ["a", "a/large", "a/small"]);
+    });
+}
+
+#[test]
+fn import_from_a_store_that_hides_keys_waits_for_the_operator() {
+    with_cluster(97, Level::Strong, |harness| async move {
+        let import = Import::start(harness, Store::Minio).await;
+
+        let status = import.scan().await;
+
+        assert!(status.obstacle().is_some_and(|it| it.contains("report/page")), "{status:?}");
+        assert!(!Box::pin(import.importers[1].loss(&import.bucket())).await.unwrap().complete);
+        import.head("a/small").await;
+        Box::pin(import.importers[1].finish(&import.bucket())).await.unwrap();
+        assert_eq!(import.scan().await.state, ImportPhase::Finished);
+        assert_eq!(import.keys().await[..2], ["a", "a/small"]);
     });
 }
 

@@ -15,7 +15,7 @@ use quorate_registry::{BucketRecord, RegistryError};
 
 use super::error::ImportError;
 use super::importer::{Importer, running_import};
-use super::progress::{ImportOptions, ImportPhase, ImportStatus, Progress};
+use super::progress::{HIDDEN_KEYS, ImportOptions, ImportPhase, ImportStatus, Progress};
 
 /// Time for which a cancellation searches for objects that have not been copied.
 const LOSS_SEARCH: Duration = Duration::from_secs(8);
@@ -77,10 +77,8 @@ impl Importer {
         let is_versioned = versioning.is_ok_and(|(_, it)| it.text_of("Status").is_some());
         let warning = "the origin is versioned; only current objects are imported, without their \
                        version IDs, retention periods and legal holds";
-        let hidden = "MinIO does not list a key such as 'report/page' while the object 'report' \
-                      exists; if you have such keys, use --manual-finish and read each of them \
-                      through this cluster before you finish the import";
-        let warnings = [(is_versioned, warning), (origin.is_product(&["MinIO"]).await, hidden)];
+        let hides_keys = origin.hides_keys().await == Ok(true);
+        let warnings = [(is_versioned, warning), (hides_keys, HIDDEN_KEYS)];
         Ok(warnings.into_iter().filter(|it| it.0).map(|it| it.1.to_owned()).collect())
     }
 
@@ -150,7 +148,7 @@ impl Importer {
         let generation = self.new_generation();
         let restart = |progress: &mut Progress| {
             (progress.options.manual_finish, progress.generation) = (false, generation);
-            progress.error = None;
+            (progress.error, progress.is_confirmed) = (None, true);
             if progress.passes > 0 && progress.outcome.is_none() {
                 progress.rewind();
                 progress.last = None;
@@ -191,12 +189,14 @@ impl Importer {
                     loss.keys.push(String::from_utf8_lossy(key).into_owned());
                 }
             }
-            let Some(next) = page.next else {
-                loss.complete = true;
-                return Ok(());
-            };
+            let Some(next) = page.next else { break };
             (position.cursor, position.after) = (next, page.last_key);
         }
+        if self.origin_of(bucket)?.hides_keys().await? {
+            return Err(ImportError::Conflict(HIDDEN_KEYS.to_owned()));
+        }
+        loss.complete = true;
+        Ok(())
     }
 
     /// Ends the import without a comparison. Objects that were not copied stay only in the origin.

@@ -38,7 +38,7 @@ pub(super) static RUNNING: LazyLock<IntGauge> = LazyLock::new(|| {
 pub(super) static STALLED: LazyLock<IntGauge> = LazyLock::new(|| {
     metrics::gauge(
         "quorate_import_stalled",
-        "Number of imports that cannot finish, because the origin is unreachable or some objects \
-         cannot be copied.",
+        "Number of imports that cannot finish, because the origin is unreachable, some objects \
+         cannot be copied, or the operator must confirm the end.",
     )
 });

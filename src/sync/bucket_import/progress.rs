@@ -9,6 +9,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::UnixMillis;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::BucketId;
 use quorate_catalog::import_of;
 use quorate_registry::BucketRecord;
@@ -23,6 +24,11 @@ pub(super) const DOCUMENT_PREFIX: &str = "local/import:";
 const PROBLEMS_MAX: usize = 20;
 /// Maximum length of a reported key or reason, in characters.
 pub(super) const TEXT_CHARS_MAX: usize = 1024;
+
+/// The reason that a clean comparison with MinIO proves nothing about some keys.
+pub(super) const HIDDEN_KEYS: &str = "MinIO lists no key such as 'report/page' while 'report' \
+    exists or has versions; read each such key through this cluster, and then confirm the end \
+    with 'quorate bucket import finish'";
 
 /// The operator's choices for an import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,6 +143,10 @@ pub(super) struct Progress {
     pub(super) cursor: ListingCursor,
     /// Whether the origin is known not to list in byte order.
     pub(super) is_unsorted: bool,
+    /// Whether the origin is known to omit keys that no request can discover.
+    pub(super) hides_keys: bool,
+    /// Whether the operator has asked for the end of the import.
+    pub(super) is_confirmed: bool,
     /// The keys and sizes of objects that clients have read, and that the origin may not list.
     pub(super) unlisted: BTreeMap<String, u64>,
     pub(super) current: PassCounts,
@@ -160,6 +170,11 @@ impl Progress {
             && self.last_used_cursor
             && self.unlisted.is_empty()
             && self.last.as_ref().is_some_and(|it| it.copied + it.unresolved() == 0)
+    }
+
+    /// Returns whether only the operator can know that no key is missing.
+    pub(super) fn needs_confirmation(&self) -> bool {
+        self.hides_keys && !self.is_confirmed && !has_bug("import-trusts-hiding-origin")
     }
 
     /// Returns whether the latest complete pass left no key vacant.
@@ -201,7 +216,7 @@ pub struct ImportStatus {
     pub current_pass: PassCounts,
     /// The findings of the latest complete pass; `null` if there is none.
     pub last_pass: Option<PassCounts>,
-    /// The reason why the scan cannot continue; `null` if it can.
+    /// The reason why the import cannot continue; `null` if it can.
     pub error: Option<String>,
 }
 
@@ -255,6 +270,7 @@ impl Importer {
             }
             Some(_) => (ImportPhase::Comparing, None),
         };
+        let is_held = !state.has_ended() && progress.is_clean() && progress.needs_confirmation();
         Some(ImportStatus {
             bucket: bucket.name.to_string(),
             target: import_of(bucket).map_or(progress.target, |import| import.target.clone()),
@@ -268,7 +284,7 @@ impl Importer {
             position: progress.after,
             current_pass: progress.current,
             last_pass: progress.last,
-            error: progress.error,
+            error: progress.error.or_else(|| is_held.then(|| HIDDEN_KEYS.to_owned())),
         })
     }
 

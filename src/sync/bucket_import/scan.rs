@@ -190,6 +190,9 @@ impl Scan {
         if is_first_page {
             // An older release stores a key instead of a cursor, and may have skipped earlier keys.
             self.progress.rewind();
+            if self.progress.passes > 0 && !self.progress.is_confirmed {
+                self.progress.hides_keys |= self.importer.origin_of(bucket)?.hides_keys().await?;
+            }
         }
         let page = match self.importer.examine_page(bucket, &self.progress).await {
             // The token may have expired, so only a new pass can succeed.
@@ -331,7 +334,8 @@ impl Scan {
             (pass.copied > 0 && pass.unresolved() == 0, progress.passes == 0);
         (progress.passes, progress.last) = (progress.passes + 1, Some(pass));
         progress.last_used_cursor = true;
-        if progress.is_clean() && !progress.options.manual_finish {
+        if progress.is_clean() && !progress.options.manual_finish && !progress.needs_confirmation()
+        {
             progress.outcome = Some((ImportPhase::Finished, self.importer.clock().wall()));
             return Ok(());
         }

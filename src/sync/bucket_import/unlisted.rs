@@ -18,7 +18,7 @@ use super::error::ImportError;
 use super::importer::{CopyOutcome, Importer};
 use super::pass::PassPage;
 use super::progress::Progress;
-use super::remote::RemoteOrigin;
+use super::remote::{RemoteOrigin, is_unstorable_name};
 
 /// Maximum number of recorded keys. Requests for further keys wait for their copies.
 const RECORDS_MAX: usize = 100;
@@ -34,6 +34,17 @@ fn predecessor(key: &str) -> String {
 }
 
 impl RemoteOrigin {
+    /// Returns whether the origin is MinIO. A proxy can replace the `Server` header, but passes on
+    /// the error code with which MinIO rejects an empty path segment.
+    pub(super) async fn hides_keys(&self) -> Result<bool, ImportError> {
+        let probe = ListQuery { prefix: "a//b", max_keys: Some(1), ..ListQuery::default() };
+        match self.0.list_objects(probe).await {
+            Err(error) if is_unstorable_name(&error) => Ok(true),
+            Err(error) if !matches!(error.status(), Some(400 | 403 | 404)) => Err(error.into()),
+            _ => Ok(self.is_product(&["MinIO"]).await),
+        }
+    }
+
     /// Returns whether the listing of the whole bucket is known to contain `key`. A listing with a
     /// prefix would prove nothing, because MinIO then shows some keys that it otherwise omits.
     async fn lists(&self, key: &Key) -> bool {
