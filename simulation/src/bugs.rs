@@ -691,6 +691,11 @@ pub const NAMED: &[Bug] = &[
         "a false claim to have caught up",
     ),
     test(
+        ("first-entry-on-one-node", "One node acknowledges the first entry for a target."),
+        ("site_entries", "first_entry_for_a_backup_needs_a_quorum"),
+        "the status cannot see an acknowledged entry",
+    ),
+    test(
         ("backfill-trusts-majority", "A backfill is not repeated for a node that was down."),
         ("site_entries", "backfill_copies_the_entry_of_a_node_that_was_down"),
         "an entry is missing",

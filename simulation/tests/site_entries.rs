@@ -216,10 +216,28 @@ fn backup_has_not_caught_up_while_a_node_with_the_only_entry_is_down() {
 }
 
 #[test]
+fn first_entry_for_a_backup_needs_a_quorum() {
+    with_pair(3, West::Separate, async |pair| {
+        pair.back_up().await;
+        let members = pair.east.cluster.members();
+        pair.east.cluster.crash(members[2]);
+        pair.sleep(15).await;
+        assert!(pair.has_caught_up().await);
+        pair.east.cluster.crash(members[1]);
+
+        let client = pair.east.client(0);
+        let response = client.kv((Method::POST, ENTRY), &[EVENTUAL], r#"{"add":["tea"]}"#).await;
+
+        assert_eq!(response.unwrap().status, StatusCode::SERVICE_UNAVAILABLE);
+    });
+}
+
+#[test]
 fn backfill_copies_the_entry_of_a_node_that_was_down() {
     with_pair(3, West::Separate, async |pair| {
         pair.strand_write_on(pair.east.cluster.members()[2]).await;
         pair.back_up().await;
+        assert!(!pair.has_caught_up().await);
 
         pair.east.start();
 

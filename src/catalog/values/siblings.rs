@@ -279,7 +279,8 @@ impl KvStore<'_> {
                     request.marks.set(id, begun, Mark::Queued);
                 }
             }
-            let (record, level) = (encode_format(&request)?.into(), write_level(bucket, level));
+            let record = encode_format(&request)?.into();
+let level = self.level_for_targets((bucket, key), write_level(bucket, level));
             let write = NewWrite { record, inline: Bytes::new(), n, level, begun };
             match self.coordinator.write(&row, write).await {
                 Ok(receipt) => return Ok((decode_format(&receipt.record)?, receipt.served)),

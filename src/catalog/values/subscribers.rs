@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
 use crate::error::CatalogError;
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
@@ -11,7 +14,7 @@ use quorate_registry::settings::{
     ChangeSource, Purpose, ReplicationRule, Subscription, SubscriptionId, Tags,
 };
 
-use super::handle::{KeyInBucket, KvStore};
+use super::handle::{ENTRY_COVERAGE_PREFIX, KeyInBucket, KvStore};
 
 /// Returns the rule that applies to an entry. Entries have no tags.
 pub(super) fn rule_for<'a>(rules: &'a [ReplicationRule], key: &Key) -> Option<&'a ReplicationRule> {
@@ -55,7 +58,32 @@ pub(super) fn write_level(bucket: &BucketRecord, level: Level) -> Level {
     }
 }
 
+/// The fields of a subscription's coverage document that show whether it has met an entry.
+#[derive(Deserialize)]
+struct SeenEntries {
+    #[serde(default)]
+    has_sent: bool,
+    left_out: Option<IgnoredAny>,
+}
+
 impl KvStore<'_> {
+    /// Raises `level` to a quorum until each target of the key has met an entry. The status of such
+    /// a target tolerates a silent member, which therefore must not have the only copy of a write.
+    pub(super) fn level_for_targets(self, (bucket, key): KeyInBucket<'_>, level: Level) -> Level {
+        let awaits_first_entry = |subscription: &Subscription| {
+            let name = format!("{ENTRY_COVERAGE_PREFIX}{}:{}", bucket.id, subscription.id);
+            // Without a document, a backfill has yet to ask every member.
+            let seen = self.registry.document::<SeenEntries>(&name).ok().flatten();
+            seen.is_some_and(|it| !it.has_sent && it.left_out.is_none())
+        };
+        let n = usize::from(bucket.n);
+        let mut targets = bucket.settings.subscriptions.of(Purpose::Replication);
+        let is_raised = level.writes(n) < Level::Quorum.writes(n)
+            && targets.any(|it| selects_entry(it, key) && awaits_first_entry(it))
+            && !has_bug("first-entry-on-one-node");
+        if is_raised { Level::Quorum } else { level }
+    }
+
     /// Returns the subscriptions that must learn about a change from `source`.
     pub(super) fn entry_subscribers(
         self,
