@@ -348,8 +348,7 @@ fn render_details(
     format!("Bucket {}\n{}{usage}{uploads}{grants}{next}", bucket.name, lines.concat())
 }
 
-/// Renders the line about server access logs. The prefix is escaped, because the bucket's owner
-/// chose it.
+/// Renders the line about server access logs.
 fn render_logging(logging: &AccessLogging) -> String {
     let format = match logging.key_format {
         None | Some(LogKeyFormat::Simple) => "",

@@ -383,6 +383,17 @@ def test_the_console_starts_and_cancels_an_import(migration, request):
     assert m.command("status", m.name)["state"] == "cancelled"
 
 
+def test_a_large_encrypted_object_is_stored_in_chunks_and_keeps_its_parts(migration: Migration) -> None:
+    m, parts = migration, [data(1, 5 * MIB), data(2, 70_000)]
+    m.upload("large", *parts, ServerSideEncryption="AES256")
+
+    m.finish()
+
+    assert [m.read("large", PartNumber=number) for number in (1, 2)] == parts
+    assert m.new.head_object(**m.at("large"))["ServerSideEncryption"] == "AES256"
+    assert "Uploads" not in m.new.list_multipart_uploads(Bucket=m.name)
+
+
 @pytest.fixture
 def minio(tmp_path):
     endpoint, key = f"http://127.0.0.1:{free_port()}", ("minio-root", secrets.token_hex(8))

@@ -280,7 +280,7 @@ impl KvStore<'_> {
                 }
             }
             let record = encode_format(&request)?.into();
-let level = self.level_for_targets((bucket, key), write_level(bucket, level));
+            let level = self.level_for_targets((bucket, key), write_level(bucket, level));
             let write = NewWrite { record, inline: Bytes::new(), n, level, begun };
             match self.coordinator.write(&row, write).await {
                 Ok(receipt) => return Ok((decode_format(&receipt.record)?, receipt.served)),

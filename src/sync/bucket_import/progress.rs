@@ -270,7 +270,8 @@ impl Importer {
             }
             Some(_) => (ImportPhase::Comparing, None),
         };
-        let is_held = !state.has_ended() && progress.is_clean() && progress.needs_confirmation();
+        let is_held =
+            state == ImportPhase::Comparing && progress.is_clean() && progress.needs_confirmation();
         Some(ImportStatus {
             bucket: bucket.name.to_string(),
             target: import_of(bucket).map_or(progress.target, |import| import.target.clone()),
