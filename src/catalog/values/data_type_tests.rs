@@ -196,14 +196,30 @@ fn counter_expires_as_a_whole_and_then_starts_again() {
 }
 
 #[test]
-fn counter_that_restarts_without_confirmation_stays_small() {
+fn late_renewal_restores_a_counter_after_many_restarts() {
     let mut replicas = Replicas::default();
-    for window in 0..400 {
+    for window in 0..300 {
         replicas.now = window * 10;
         replicas.increment((0, 0), 1, Some(replicas.now + 10));
+        if window == 5 {
+            replicas.increment((1, 0), 100, Some(10_000));
+        }
     }
 
-    let row = replicas.converge().unwrap();
-    assert_eq!(sum(Some(&row), replicas.now), 1);
-    assert!(row.siblings.len() < 260);
+    assert_eq!(sum(replicas.rows[0].as_ref(), replicas.now), 1);
+    assert_eq!(sum(replicas.converge().as_ref(), 9_000), 101);
+}
+
+#[test]
+fn set_with_too_many_hidden_members_rejects_updates() {
+    let mut replicas = Replicas::default();
+    let rejected = [0, 10, 20, 30, 40].map(|now| {
+        replicas.now = now;
+        let member = |number: u32| value(KvType::Set, Some(now + 10), number.to_string().into());
+        let (before, added) = (replicas.rows[0].clone(), (0..2_000).map(member).collect());
+        replicas.apply((0, 0), Edits { added, ..Edits::default() });
+        replicas.rows[0].as_ref().unwrap().refusal(before.as_ref()).is_some()
+    });
+
+    assert_eq!(rejected, [false, false, false, false, true]);
 }

@@ -209,7 +209,8 @@ impl KvRow {
             .then(|| {
                 format!(
                     "the counter or set consists of {count} stored updates with {bytes} bytes, \
-                     which is too many; remove members, or delete the key and create it again"
+                     which is too many; remove members, or delete the key and create it again; \
+                     expired updates count until all replicas of the key are reachable"
                 )
             })
     }

@@ -4,7 +4,7 @@
 //! its latest update has set, so a row that lacks this update can look expired although it is not.
 //! An update that finds an expired counter or set therefore leaves its siblings in the row, and
 //! starts a new *lifetime* beside them. If a merge reveals a renewal, both lifetimes are live and
-//! form one value.
+//! form one value. Expired siblings count toward the size limit of the row, which rejects updates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,8 +15,6 @@ use super::kv_row::KvRow;
 use super::state::LiveValue;
 use super::value::{KvType, KvValue};
 
-/// The number of expired siblings above which a row retains only two of its expired lifetimes.
-const EXPIRED_SIBLINGS_MAX: usize = 256;
 /// The time for which an expired replica waits for a renewal or a deletion from its source.
 const REPLICA_GRACE_MILLIS: u64 = 30 * 86_400_000;
 
@@ -74,18 +72,8 @@ impl KvRow {
     }
 
     /// Returns the expired siblings that may be removed even if this row is stale.
-    ///
-    /// A key that restarts often during an outage must not grow without bound. The unreachable
-    /// replica knows its oldest lifetime, and a lagging replica knows its newest one.
     pub(super) fn disposable(&self, now: UnixMillis) -> BTreeSet<Dot> {
-        let (opaque, mut typed): (Vec<_>, Vec<_>) =
-            self.expired(now).partition(|it| it.value.kind() == KvType::Bytes);
-        let lifetimes = || typed.iter().map(|it| lifetime_of(it.value));
-        let (ends, count) = ([lifetimes().min(), lifetimes().max()], typed.len());
-        typed.retain(|it| {
-            count > EXPIRED_SIBLINGS_MAX && !ends.contains(&Some(lifetime_of(it.value)))
-        });
-        opaque.iter().chain(&typed).map(|it| it.dot).collect()
+        self.expired(now).filter(|it| it.value.kind() == KvType::Bytes).map(|it| it.dot).collect()
     }
 
     /// Returns the lifetimes that an update of type `kind` at `now` continues or starts.
