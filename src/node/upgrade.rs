@@ -7,6 +7,7 @@
 //! 1. A held node never announces the new revision, not even while it starts.
 //! 2. A node lowers its revision only while a live member announces that lower revision. A hold that
 //!    comes after the new formats have started therefore has no effect, and promises no rollback.
+//! 3. Once a node sees that the new formats have started, earlier releases refuse its data directory.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock, Weak};
@@ -65,6 +66,7 @@ impl Node {
     /// Chooses the revision that this node announces when it starts.
     pub(super) fn choose_first_revision(&self) -> u32 {
         let own = self.stored_revision().unwrap_or_else(|| self.unrecorded_revision());
+        // A later release may have announced its revision without starting its formats.
         let own = own.min(CURRENT_REVISION);
         let hold = self.registry().upgrade_hold();
         let revision = hold.map_or(own, |hold| self.revision.next(own, hold, || own));
@@ -131,6 +133,11 @@ impl Node {
         // The hold must outlive the variable, and reach the nodes and sites that do not have it.
         if revision < hold.limit.unwrap_or(CURRENT_REVISION).min(CURRENT_REVISION) {
             self.registry().hold_upgrade(revision).await?;
+        }
+        if revision == CURRENT_REVISION
+            && matches!(self.coordinator.member_below(revision), Ok(None))
+        {
+            self.membership.bar_earlier_releases().await?;
         }
         Ok(())
     }

@@ -160,6 +160,16 @@ token = "{self.cluster.token}"
         if wait:
             self.wait(wait)
 
+    def assert_refuses_its_data(self) -> None:
+        """Starts the node, which must exit because a newer release has written its data directory."""
+        self.start(wait=None)
+        until(lambda: not self.alive(), 10, self.tail)
+        assert "unsupported format version" in self.tail(), self.tail()
+
+    def await_new_formats(self) -> None:
+        identity = self.data_dir / "identity.json"
+        until(lambda: json.loads(identity.read_text())["format"] > 1, 10, identity.read_text)
+
     def alive(self):
         return self.process is not None and self.process.poll() is None
 

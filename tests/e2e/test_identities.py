@@ -152,15 +152,11 @@ def test_a_node_of_an_older_release_never_accepts_a_user(new_cluster: NewCluster
             return False
 
     until(create_user, 30, first.tail)
-    created = iam.create_access_key(UserName="ann")["AccessKey"]
+    third.await_new_formats()
 
     third.stop()
     third.binary = OLD_BINARY
-    third.start(wait="ready")
-
-    with refused("InvalidAccessKeyId"):
-        third.s3((created["AccessKeyId"], created["SecretAccessKey"])).list_buckets()
-    third.s3().list_buckets()
+    third.assert_refuses_its_data()
 
 
 def test_hiding_a_built_in_policy_needs_permission_to_change_policies(account: Account) -> None:

@@ -226,10 +226,6 @@ def test_attached_bodies_of_an_older_release_are_packed_and_that_release_rejects
     last.stop()
     last.binary = OLD_BINARY
     last.config.write_text(last.config.read_text().replace(PACKING, ""))
-    last.start(wait="live")
-    time.sleep(60)
-    with pytest.raises(ClientError) as rejected:
-        last.s3().get_object(Bucket=BUCKET, Key="object/0")
-    assert rejected.value.response["ResponseMetadata"]["HTTPStatusCode"] >= 500
+    last.assert_refuses_its_data()
     upgrade(last)
     assert_readable(last.s3(), sizes)

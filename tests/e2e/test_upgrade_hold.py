@@ -1,6 +1,7 @@
 """A held upgrade from commit 0e08512 can be rolled back until it is finalized."""
 
 import hashlib
+import json
 from collections.abc import Callable
 from typing import Any
 
@@ -173,6 +174,20 @@ def test_a_hold_covers_crashes_and_new_members_and_its_end_bars_old_ones(new_clu
     cluster.binary = OLD_BINARY
     cluster.more()
     eventually(lambda: "upgrade it first" in first.cli("node", "add", "n4", "--yes", check=False).stderr, "refusal")
+
+
+def test_data_of_a_newer_release_is_refused(new_cluster: Callable[..., Cluster]) -> None:
+    (node,) = new_cluster(1).nodes
+    node.await_new_formats()
+    node.stop()
+    path = node.data_dir / "identity.json"
+    identity = json.loads(path.read_text())
+
+    path.write_text(json.dumps(identity | {"format": identity["format"] + 1}))
+    node.assert_refuses_its_data()
+
+    path.write_text(json.dumps(identity))
+    node.start(wait="ready")
 
 
 def test_a_late_hold_promises_no_rollback(new_cluster: Callable[..., Cluster]) -> None:

@@ -18,7 +18,7 @@ pub const IDENTITY_FILE: &str = "identity.json";
 /// A node's identity. It is stored as JSON so that operators can read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The file format version.
+    /// The format of the data directory: 1, or the feature revision that a release needs to open it.
     pub format: u16,
     /// The cluster that the node joined, or `None` before `cluster init`.
     pub cluster: Option<ClusterId>,
@@ -55,8 +55,10 @@ pub enum IdentityError {
     Store(#[from] StoreError),
 }
 
-/// The file format version that this release writes.
+/// The format of a data directory that every release may open.
 const FORMAT: u16 = 1;
+/// The format once all members have announced the revision of this release.
+const NEWEST_FORMAT: u16 = super::facts::CURRENT_REVISION as u16;
 const TEMPORARY_FILE: &str = "identity.json.new";
 /// The maximum number of bytes read from the file, which is far more than an identity needs.
 const LENGTH_MAX: u64 = 64 * 1024;
@@ -131,10 +133,10 @@ impl Identity {
         bytes.truncate(read);
         let identity: Self =
             serde_json::from_slice(&bytes).map_err(|error| corrupt_identity(error.to_string()))?;
-        if identity.format != FORMAT {
+        if !(FORMAT..=NEWEST_FORMAT).contains(&identity.format) {
             return Err(corrupt_identity(format!(
-                "unsupported format version {} (this release reads version {FORMAT}); upgrade \
-                 this node",
+                "unsupported format version {} (this release reads up to {NEWEST_FORMAT}); a newer \
+                 release has written this data directory, so upgrade this node",
                 identity.format
             )));
         }
@@ -159,6 +161,19 @@ impl Identity {
 }
 
 impl Membership {
+    /// Makes all earlier releases refuse this data directory. Each of them checks the format of the
+    /// identity file when it starts.
+    ///
+    /// # Errors
+    /// Returns an error if the write fails.
+    #[doc(hidden)]
+    pub async fn bar_earlier_releases(&self) -> Result<(), StoreError> {
+        if self.identity().format == NEWEST_FORMAT {
+            return Ok(());
+        }
+        self.change_identity(|identity| identity.format = NEWEST_FORMAT).await
+    }
+
     /// Applies `change` to the identity, first on disk and then in memory.
     ///
     /// # Errors
