@@ -176,6 +176,8 @@ end_node() {
         return 0
     fi
     kill "-$signal" "$pid" 2>/dev/null || true
+    # A second signal skips the drain, because a local cluster has no load balancer.
+    kill -INT "$pid" 2>/dev/null || true
     for ((k = 0; k < 400; k++)); do
         if ! running "$i" >/dev/null; then
             rm -f "$(folder "$i")/pid"

@@ -23,7 +23,7 @@ use quorate_base::ring::PartitionCount;
 use quorate_base::types::{ByteCount, Zone};
 use quorate_blob::BlobRepairSettings;
 use quorate_catalog::{CatalogLimits, GcSettings};
-use quorate_cluster::membership::{ChitchatGossip, Gossip, GossipConfig};
+use quorate_cluster::membership::{ChitchatGossip, Gossip, GossipConfig, Liveness};
 use quorate_cluster::tables::{HintLimits, RepairSettings, Timeouts};
 use quorate_network::http::{Environment, Proxies, Server, Tls, router};
 use quorate_network::net::{QuicConfig, QuicLimits, QuicTransport, Transport};
@@ -130,6 +130,7 @@ pub async fn serve_with(mut options: ServeOptions, mut extras: ServeExtras) -> a
     let mut stop = StopSignals::watch()?;
     let (drain_time, stop_timeout) =
         (extras.extensions.node.drain_time, extras.extensions.node.stop_timeout);
+    let is_drain_configured = !extras.extensions.unset.drain_time;
     let hangups = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
     let running = tokio::select! {
         biased;
@@ -142,7 +143,8 @@ pub async fn serve_with(mut options: ServeOptions, mut extras: ServeExtras) -> a
     let result = running.wait_for_stop(&mut stop).await;
     // A node with a fatal fault must not continue to serve.
     if result.is_ok() {
-        running.drain(drain_time, &mut stop).await;
+        let is_useful = is_drain_configured || running.has_live_peer();
+        running.drain(if is_useful { drain_time } else { Duration::ZERO }, &mut stop).await;
     }
     running.stop(stop_timeout).await;
     result
@@ -252,10 +254,15 @@ impl RunningNode {
         }
     }
 
+    /// Returns whether another node could take over this node's clients.
+    fn has_live_peer(&self) -> bool {
+        self.gossip.peers().iter().filter(|peer| peer.liveness == Liveness::Up).count() > 1
+    }
+
     /// Keeps serving as an unready node until `time` has passed or another signal arrives.
     async fn drain(&self, time: Duration, stop: &mut StopSignals) {
         self.drain.begin(&self.node);
-        log::info!(?time, "drain started");
+        log::info!(?time, "drain started; a second signal ends it");
         tokio::select! {
             biased;
             _ = self.wait_for_stop(stop) => {}

@@ -207,7 +207,13 @@ token = "{self.cluster.token}"
         self._end(signal.SIGKILL)
 
     def stop(self):
-        """In order."""
+        """Shuts the node down in order. The second signal skips the drain."""
+        if self.alive():
+            self.process.send_signal(signal.SIGINT)
+        return self.drain()
+
+    def drain(self) -> int | None:
+        """Stops the node as a service manager does."""
         self._end(signal.SIGTERM)
         return self.process.returncode if self.process else None
 

@@ -50,6 +50,16 @@ def set_drain_time(monkeypatch: pytest.MonkeyPatch, time: str) -> None:
     monkeypatch.setattr(Node, "start", start_with_drain)
 
 
+def test_a_node_with_a_peer_drains_by_default(small_cluster: Callable[..., Cluster]) -> None:
+    first, second = small_cluster(2).nodes
+
+    second.process.terminate()
+
+    wait_for(first, lambda: probe(second, "/health/ready").status == 503)
+    assert probe(second, "/health/live").status == 200 and second.metric("quorate_draining") == 1
+    assert second.stop() == 0
+
+
 def test_a_second_node_of_three_may_not_stop(
     small_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -95,9 +105,8 @@ def test_a_second_node_of_three_may_not_stop(
 @pytest.mark.needs("proxies")
 @pytest.mark.usefixtures("loopback_names")
 def test_six_nodes_restart_zone_by_zone_behind_haproxy_without_a_failed_request(
-    small_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch, tmp_path: pathlib.Path
+    small_cluster: Callable[..., Cluster], tmp_path: pathlib.Path
 ) -> None:
-    set_drain_time(monkeypatch, "5s")
     zones = dict(enumerate("aabbcc", 1))
     cluster = small_cluster(6, zones, more_config='[classes.STANDARD]\ncode = "4+2"\n')
     first = cluster.nodes[0]
@@ -125,7 +134,7 @@ def test_six_nodes_restart_zone_by_zone_behind_haproxy_without_a_failed_request(
         for zone in "abc":
             nodes = [node for node in cluster.nodes if zones[node.number] == zone]
             assert not obstacles(nodes[0], "--zone", zone, "--wait", "--timeout", "80s")
-            assert list(pool.map(Node.stop, nodes)) == [0, 0]
+            assert list(pool.map(Node.drain, nodes)) == [0, 0]
             for node in nodes:
                 node.start(wait=None)
         assert not obstacles(first, "--zone", "a", "--wait", "--timeout", "80s")

@@ -62,6 +62,8 @@ class Bare:
 
     def stop(self):
         if self.process and self.process.poll() is None:
+            # The second signal skips the drain.
+            self.process.send_signal(signal.SIGINT)
             self.process.send_signal(signal.SIGTERM)
         return self.process and self.process.wait(timeout=20)
 

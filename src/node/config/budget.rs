@@ -20,11 +20,12 @@ const BYTES_PER_REQUEST: u64 = 1 << 20;
 const REQUESTS_MIN: u32 = 512;
 const REQUESTS_MAX: u32 = 4_096;
 
-/// The keys that follow the budget although their exported fields cannot be empty. An embedded node
+/// The keys with a computed default whose exported fields cannot be empty. An embedded node
 /// has none, because its program supplies every field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct UnsetKeys {
     pub(crate) write_buffers: bool,
+    pub(crate) drain_time: bool,
     body_bytes: bool,
     requests: bool,
 }
@@ -35,6 +36,7 @@ impl UnsetKeys {
             |section: &str, key: &str| table.get(section).and_then(|it| it.get(key)).is_none();
         Self {
             write_buffers: lacks("store", "write_buffers"),
+            drain_time: lacks("node", "drain_time"),
             body_bytes: lacks("limits", "body_bytes"),
             requests: lacks("limits", "requests"),
         }

@@ -120,7 +120,7 @@ impl Default for NodeExtensions {
     fn default() -> Self {
         Self {
             fast_disks: Vec::new(),
-            drain_time: Duration::ZERO,
+            drain_time: Duration::from_secs(5),
             stop_timeout: Duration::from_secs(10),
         }
     }

@@ -71,6 +71,16 @@ impl QuorumCoordinator {
     /// Moves a responsive node to the front of `candidates`. No probe is sent if the first
     /// candidate has responded recently, and no response from it is overdue.
     pub(super) async fn prefer_responsive(&self, plan: &ReplicaPlan, candidates: &mut [NodeId]) {
+        // A node that exits while it coordinates a write leaves the outcome unknown.
+        let is_stopping =
+            |node: &NodeId| *node != self.context.node && self.peers.is_restarting(*node);
+        if candidates.first().is_some_and(is_stopping) {
+            let replicas = candidates
+                .iter()
+                .take_while(|it| plan.is_owner(**it) && self.is_live(**it))
+                .count();
+            candidates[..replicas].sort_by_key(is_stopping);
+        }
         let Some(&first) = candidates.first() else { return };
         let (me, now) = (self.context.node, self.context.clock.monotonic());
         let is_recent = |responded_at: Monotonic| now.since(responded_at) < self.timeouts.silent;
