@@ -29,6 +29,12 @@ pub(super) fn staged_doubling(layout: &Layout) -> Option<String> {
     layout.course().is_doubling_staged.then(description)
 }
 
+/// Returns whether the staged doubling must wait for a plan that started after it was staged. It
+/// then stays staged, so that it does not block other changes.
+fn is_postponed(layout: &Layout) -> bool {
+    layout.course().is_doubling_staged && layout.course().goal.is_some()
+}
+
 /// Returns the advice to double the ring if `target` has too few partitions for its nodes.
 pub(super) fn doubling_advice(target: &Layout) -> Option<String> {
     let (size, nodes) = (target.ring_size().get() as usize, target.storage_nodes());
@@ -87,7 +93,7 @@ impl Topology {
 
     /// Returns the layout from which the staged plan starts.
     fn plan_base<'a>(&self, layout: &'a Layout) -> Result<Cow<'a, Layout>, TopologyError> {
-        match layout.course().is_doubling_staged {
+        match layout.course().is_doubling_staged && !is_postponed(layout) {
             true => self.doubled(layout).map(Cow::Owned),
             false => Ok(Cow::Borrowed(layout)),
         }
@@ -100,7 +106,13 @@ impl Topology {
     pub fn plan(&self, layout: &Layout) -> Result<PlanReport, TopologyError> {
         let base = self.plan_base(layout)?;
         let mut report = self.plan_report(&base, &self.staged_plan(&base)?);
-        if layout.course().is_doubling_staged {
+        if is_postponed(layout) {
+            report.warnings.push(
+                "the doubling stays staged because a plan is in progress; commit it when 'quorate \
+                 transfers' shows no rebalance"
+                    .to_owned(),
+            );
+        } else if layout.course().is_doubling_staged {
             report.staged = self.staged(layout);
             report.members.iter_mut().for_each(|member| member.before /= 2);
             report.warnings.push(
@@ -118,7 +130,16 @@ impl Topology {
         layout: &Layout,
         policy: DangerPolicy,
     ) -> Result<LayoutDraft, TopologyError> {
-        let descriptions: Vec<String> = self.staged(layout).into_iter().map(|it| it.what).collect();
+        let mut descriptions: Vec<String> =
+            self.staged(layout).into_iter().map(|it| it.what).collect();
+        if is_postponed(layout) {
+            descriptions.retain(|it| Some(it) != staged_doubling(layout).as_ref());
+            if descriptions.is_empty() {
+                let reason =
+                    format!("cannot double the partitions: {}", SplitError::PlanInProgress);
+                return Err(TopologyError::Refused(reason));
+            }
+        }
         if descriptions.is_empty() {
             let reason = "nothing is staged; stage a change first, for example with 'quorate \
                  layout stage add NODE'";

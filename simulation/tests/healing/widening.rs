@@ -194,3 +194,21 @@ fn buckets_with_other_factors_share_ranges_through_a_doubling() {
         }
     });
 }
+
+#[test]
+fn staged_doubling_does_not_block_a_removal_during_an_automatic_plan() {
+    with_cluster(6, None, async |harness| {
+        let topology = harness.node(1).topology.clone();
+        topology.stage_doubling().await.unwrap();
+        harness.stage(vec![StagedChange::Remove { node: id(6).to_string() }]).await;
+        harness.register_code(BUCKET).await;
+        harness.until("ranges are being placed", || is_range_plan(&harness.layout())).await;
+
+        topology.plan(&harness.layout()).unwrap();
+        topology.commit(DangerPolicy::Accepted).await.unwrap();
+
+        harness.until("the node has left", || harness.layout().member(id(6)).is_none()).await;
+        assert!(harness.layout().course().is_doubling_staged);
+        harness.assert_readable(KEYS).await;
+    });
+}

@@ -310,6 +310,41 @@ fn joining_replica_drops_its_data_when_the_rebalance_is_cancelled() {
 }
 
 #[test]
+fn node_that_dies_while_joining_is_removed_despite_several_replication_factors() {
+    simulate(Box::pin(async {
+        let harness = TestCluster::initialized(7, 4, 3).await;
+        let (first, joining) = (harness.node(1), World::node_id(4));
+        let wide = CreateBucket::new("wide".parse().unwrap(), OwnerId("o".into()), Level::Strict);
+        first.registry().create_bucket(CreateBucket { n: Some(5), ..wide }).await.unwrap();
+        for number in 0..10 {
+            harness.put(1, number).await;
+        }
+        harness.start(4).await;
+        let request = StageRequest { wishes: vec![StagedChange::Add { node: id(4) }] };
+        first.topology.stage(&request).await.unwrap();
+        first.topology.commit(DangerPolicy::Accepted).await.unwrap();
+        let is_assigned = || {
+            let layout = first.topology.layout().unwrap();
+            (0..PARTITIONS).any(|it| layout.preference_list(Partition(it)).is_owner(joining, 3))
+        };
+        while !is_assigned() {
+            harness.sleep(5).await;
+        }
+        harness.cluster.crash(joining);
+        harness.sleep(20_000).await;
+
+        harness.change(1, vec![StagedChange::Remove { node: id(4) }]).await;
+
+        assert_eq!(harness.members(1).len(), 3);
+        for number in 0..10 {
+            harness.assert_exists(2, number).await;
+        }
+        harness.shut_down();
+    }))
+    .unwrap();
+}
+
+#[test]
 fn a_killed_node_is_replaced() {
     simulate(async {
         let harness = TestCluster::initialized(3, 4, 3).await;

@@ -62,7 +62,8 @@
 //!   of them count, unless a previous replica is marked out and may still return.
 //! - *Abandoned nodes.* If a plan removes nodes that are down, a joining replica counts after it
 //!   has merged all other previous replicas, even if invariant 3 requires more. Such a plan also
-//!   does not wait for rebuilding replicas. Members that are marked out are never abandoned.
+//!   does not wait for rebuilding replicas, or for the join of an abandoned replica that has no
+//!   replacement (invariant 5). Members that are marked out are never abandoned.
 //! - *Sole holders.* If the only previous replica is marked out, the joining replica counts without
 //!   it. No request with replication factor 1 is served until invariant 3 is met after all.
 //! - *Members that are written off.* Such a member is no longer recorded as a former replica

@@ -264,6 +264,7 @@ proptest! {
         before in names(1),
         new_node in 10_u8..=12,
         steps in 0_usize..12,
+        factors in factors(),
     ) {
         let first = Layout::first(
             ClusterId::from_bytes([7; 16]),
@@ -271,9 +272,6 @@ proptest! {
             members(&before),
         );
         let (mut more, dead) = (before.clone(), BTreeSet::from([new_node]));
-        // Use one replication factor. With several factors, another node would have to replace the
-        // dead one.
-        let factors = BTreeSet::from([3]);
         more.insert(new_node);
 
         let layout = committed(&first.unwrap(), &more, &BTreeSet::new());

@@ -354,7 +354,25 @@ impl<'a> NextLayoutBuilder<'a> {
 
     /// Returns whether the rules allow the change to `next` now, for every replication factor.
     fn may_change(&self, partition: Partition, next: &[NodeId]) -> bool {
-        let progress = self.progress(partition);
+        let mut progress = self.progress(partition);
+        if self.is_allowed(partition, next, &progress) {
+            return true;
+        }
+        // If the replica set shrinks, no node can replace an abandoned joining replica, and other
+        // replicas must move up before it can leave. It responds to no request, so it is equivalent
+        // to a replica that failed just after it had caught up.
+        let [current, wanted] = [self.layout, self.layout.target()]
+            .map(|it| it.preference_list(partition).owners(self.max_replication_factor).len());
+        progress.counting.extend(&self.lost);
+        wanted < current && self.is_allowed(partition, next, &progress)
+    }
+
+    fn is_allowed(
+        &self,
+        partition: Partition,
+        next: &[NodeId],
+        progress: &ReplicaProgress,
+    ) -> bool {
         let has_learned = |node: &NodeId| {
             self.input.told.get(node).is_some_and(|report| report.learned.contains(&partition))
         };
@@ -369,7 +387,7 @@ impl<'a> NextLayoutBuilder<'a> {
             joining.iter().all(has_learned)
                 && (is_same
                     || assignments
-                        .next(&proposed_replicas, &progress, self.epoch)
+                        .next(&proposed_replicas, progress, self.epoch)
                         .is_ok_and(|next| self.can_rejoin(&next)))
         })
     }
