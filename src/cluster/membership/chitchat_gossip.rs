@@ -2,11 +2,10 @@
 //! failure detector) over the QUIC connections between peers.
 //!
 //! # Failure handling
-//! - *chitchat terminates.* Every node start creates an incarnation, and chitchat panics if the
-//!   incarnations do not fit in one message. The limit is 895, or 769 with the longer IPv6
-//!   addresses. Dead incarnations expire quickly ([`GossipConfig::FORGOTTEN_AFTER`]), and a warning
-//!   is logged as the limit approaches. If gossip terminates, the node stops
-//!   ([`ChitchatGossip::ended`]), because it can no longer detect failures.
+//! - *A node is in a restart loop.* `gossip_admission.rs` limits its incarnations, and dead ones
+//!   expire quickly ([`GossipConfig::FORGOTTEN_AFTER`]).
+//! - *chitchat terminates.* The node stops ([`ChitchatGossip::ended`]), because it can no longer
+//!   detect failures.
 //! - *Both sides of a long network partition forget each other.* A node remembers the peers that it
 //!   has seen, and periodically contacts those that gossip no longer lists.
 //! - *A machine was cloned after the node's first start.* The clone sees its original as a duplicate
@@ -15,7 +14,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -30,6 +29,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
 use super::gossip::{Gossip, Liveness, PeerState};
+use super::gossip_admission::{INCARNATION_BYTES_MAX, admit, digest_bytes};
 use quorate_base::env::{Clock, TaskHandle, Tasks, log, metrics};
 use quorate_base::types::{NodeId, with_causes};
 use quorate_network::net::{GossipPacket, QuicTransport, Transport};
@@ -37,15 +37,10 @@ use quorate_network::net::{GossipPacket, QuicTransport, Transport};
 static INCARNATIONS: std::sync::LazyLock<prometheus::IntGauge> = std::sync::LazyLock::new(|| {
     metrics::gauge(
         "quorate_gossip_lives",
-        "Number of node incarnations tracked by gossip. Gossip fails at 896, or at 770 with IPv6.",
+        "Number of node incarnations tracked by gossip. Each start of a node adds one.",
     )
 });
 
-/// The bytes available for incarnations in a chitchat message: 65,507 minus 103 bytes of overhead.
-const INCARNATION_BYTES_MAX: usize = 65_404;
-/// The bytes per incarnation excluding the IP address. They cover the node ID, the boot counter and
-/// the version of its facts.
-const BYTES_PER_INCARNATION: usize = 69;
 /// The interval between attempts to contact a node that gossip no longer lists.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum number of addresses retained for contacting nodes that gossip no longer lists.
@@ -83,8 +78,7 @@ impl GossipConfig {
     /// The longest heartbeat interval that the failure detector uses as a sample.
     pub const INTERVAL_MAX: Duration = Duration::from_secs(5);
     /// The time for which a dead incarnation stays listed. The incarnation is gossiped during the
-    /// first half of that time. A crash-looping node would have to restart every 0.7 s to fill a
-    /// message.
+    /// first half of that time.
     pub const FORGOTTEN_AFTER: Duration = Duration::from_secs(20 * 60);
 }
 
@@ -140,11 +134,13 @@ impl ChitchatGossip {
         let gossip_transport = GossipTransport {
             transport: Arc::clone(&transport),
             inbox: Mutex::new(Some(inbox)),
+            state: Arc::default(),
             cluster_id: config.cluster_id.clone(),
         };
         let handle = spawn_chitchat(chitchat_config(&config), Vec::new(), &gossip_transport)
             .await
             .map_err(|source| GossipError::Start { reason: source.to_string() })?;
+        gossip_transport.state.get_or_init(|| handle.chitchat());
         let own = PeerState {
             node: config.node,
             boot: config.boot,
@@ -284,25 +280,20 @@ async fn drive(shared: Arc<Shared>, handle: Arc<ChitchatHandle>, clock: Arc<dyn 
 
 /// Returns the fraction of a gossip message's capacity that these incarnations use.
 fn capacity_used<'a>(incarnations: impl Iterator<Item = &'a ChitchatId>) -> f64 {
-    let size = |incarnation: &ChitchatId| match incarnation.gossip_advertise_addr {
-        SocketAddr::V4(_) => BYTES_PER_INCARNATION + 4,
-        SocketAddr::V6(_) => BYTES_PER_INCARNATION + 16,
-    };
-    incarnations.map(size).sum::<usize>() as f64 / INCARNATION_BYTES_MAX as f64
+    incarnations.map(digest_bytes).sum::<usize>() as f64 / INCARNATION_BYTES_MAX as f64
 }
 
-/// Logs a warning each time the incarnations grow past two thirds of the capacity.
+/// Logs a warning each time the incarnations approach the reserved part of the capacity.
 fn warn_near_capacity<'a>(
     incarnations: impl Iterator<Item = &'a ChitchatId>,
     was_near_capacity: &mut bool,
 ) {
     let used = capacity_used(incarnations);
-    let is_near_capacity = used > 2.0 / 3.0;
+    let is_near_capacity = used > 0.65;
     if is_near_capacity && !*was_near_capacity {
         log::warn!(
-            "node incarnations reached {:.0} % of the gossip message capacity, and gossip fails \
-             at 100 %; a node is restarting repeatedly, so find it with 'quorate status' and \
-             stop it",
+            "node incarnations reached {:.0} % of the gossip message capacity, so a node that \
+             keeps restarting will appear down; find it with 'quorate status' and read its log",
             used * 100.0
         );
     }
@@ -442,8 +433,12 @@ fn peer_state(id: &ChitchatId, state: &NodeState, liveness: Liveness) -> Option<
     })
 }
 
+/// chitchat's state, which exists only after chitchat has opened its socket.
+type LateState = Arc<OnceLock<Arc<tokio::sync::Mutex<Chitchat>>>>;
+
 /// The adapter that sends chitchat's messages over the peer transport.
 struct GossipTransport {
+    state: LateState,
     transport: Arc<QuicTransport>,
     inbox: Mutex<Option<mpsc::Receiver<GossipPacket>>>,
     cluster_id: String,
@@ -454,11 +449,17 @@ impl ChitchatTransport for GossipTransport {
     async fn open(&self, _listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let inbox = self.inbox.lock().take().context("gossip socket is already open")?;
         let cluster_id = self.cluster_id.clone();
-        Ok(Box::new(GossipSocket { transport: Arc::clone(&self.transport), inbox, cluster_id }))
+        Ok(Box::new(GossipSocket {
+            state: Arc::clone(&self.state),
+            transport: Arc::clone(&self.transport),
+            inbox,
+            cluster_id,
+        }))
     }
 }
 
 struct GossipSocket {
+    state: LateState,
     transport: Arc<QuicTransport>,
     inbox: mpsc::Receiver<GossipPacket>,
     cluster_id: String,
@@ -474,7 +475,10 @@ impl Socket for GossipSocket {
     async fn recv(&mut self) -> anyhow::Result<(SocketAddr, ChitchatMessage)> {
         loop {
             let packet = self.inbox.recv().await.context("peer transport stopped")?;
-            let mut bytes = &packet.message[..];
+            // The next round makes up for a message that is dropped here.
+            let Some(state) = self.state.get() else { continue };
+            let admitted = admit(&*state.lock().await, &packet.message);
+            let mut bytes = admitted.as_deref().unwrap_or(&packet.message[..]);
             match ChitchatMessage::deserialize(&mut bytes) {
                 // The cluster name is derived from the cluster secret, so it differs between nodes
                 // during a rotation of that secret. The TLS handshake has already proven that the

@@ -21,6 +21,7 @@ mod confirmation;
 mod conflicts;
 pub mod facts;
 mod gossip;
+mod gossip_admission;
 mod identity;
 mod incarnations;
 mod layout_delta;
