@@ -596,6 +596,11 @@ pub const NAMED: &[Bug] = &[
         "one replica sets the pace of a PUT",
     ),
     test(
+        ("deletion-ignores-hinted-values", "A bucket deletion asks only the replicas."),
+        ("strong", "outages::bucket_is_not_deleted_while_only_fallback_nodes_hold_a_value"),
+        "I2: a bucket is deleted with an acknowledged value",
+    ),
+    test(
         ("coded-write-fails-with-node", "An extent that misses its quorum is not rewritten."),
         ("catalog", "slow_replicas::coded_put_survives_the_death_of_a_node"),
         "a PUT fails although enough nodes remain",

@@ -12,7 +12,9 @@ use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::{deadline_in, log};
 use quorate_base::ring::LayoutVersion;
 use quorate_base::types::{BucketId, NodeId};
-use quorate_cluster::tables::{Coordinator, Level, Outcome, TableId, max_registry_staleness};
+use quorate_cluster::tables::{
+    Coordinator, Level, Outcome, StoredValues, TableId, max_registry_staleness,
+};
 use quorate_network::net::{HandlerError, Message, ServiceId, call_large};
 
 use super::buckets::CreateBucket;
@@ -107,6 +109,11 @@ pub(super) enum RegistryRequest {
     },
     /// Returns the version of the node's layout.
     LayoutVersion,
+    /// Returns the node's values in a bucket, if it knows the bucket at `epoch` or later.
+    StoredValues {
+        id: BucketId,
+        epoch: u64,
+    },
 }
 
 impl RegistryRequest {
@@ -156,6 +163,9 @@ pub(super) enum RegistryReply {
     },
     LayoutVersion {
         version: LayoutVersion,
+    },
+    StoredValues {
+        values: Option<StoredValues>,
     },
     Failed {
         error: RegistryError,
@@ -327,6 +337,10 @@ impl Registry {
             }
             RegistryRequest::SecretState => {
                 return Ok(RegistryReply::SecretState { state: self.secret_state() });
+            }
+            RegistryRequest::StoredValues { id, epoch } => {
+                let values = self.local_values(id, epoch).await;
+                return Ok(RegistryReply::StoredValues { values });
             }
             RegistryRequest::LayoutVersion => {
                 let version = self.coordinator.layout()?.version();

@@ -114,7 +114,7 @@ impl Registry {
         }
         // The fence is now durable. If this deletion is interrupted, `finish_deletions` completes
         // it.
-        let empty = self.is_empty(&row).await;
+        let empty = self.is_empty(&fenced).await;
         let final_row = match empty {
             Ok(true) => fenced.to_tombstone(),
             _ => BucketRow { state: BucketState::Active, ..fenced.clone() },
@@ -141,7 +141,12 @@ impl Registry {
             level = Level::All;
             self.require_no_hints().await?;
         }
-        Ok(self.contents.is_empty(&row.record(), level).await?)
+        let bucket = row.record();
+        let is_empty = self.contents.is_empty(&bucket, level).await?;
+        if is_empty && !row.may_be_under_replicated() {
+            Box::pin(self.require_no_sloppy_values(&bucket)).await?;
+        }
+        Ok(is_empty)
     }
 
     /// Fails unless every member confirms that it holds no hinted rows. Such rows may belong to the

@@ -48,6 +48,7 @@ pub mod settings;
 mod shards;
 mod site_link;
 mod site_rows;
+mod sloppy_values;
 mod subscriptions;
 mod targets;
 mod upgrade_hold;

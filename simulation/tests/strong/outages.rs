@@ -284,18 +284,61 @@ fn no_replica_purges_if_the_epoch_changes_during_the_round() {
 }
 
 #[test]
-fn bucket_is_changed_and_deleted_while_two_members_are_down() {
+fn bucket_is_changed_with_two_members_down_and_deleted_with_one() {
     with_members(5, Level::Strict, |harness| async move {
         harness.take_down(&[3, 5]).await;
         let registry = harness.node(1).registry().clone();
 
         registry.set_level(&harness.bucket, Level::Strong).await.unwrap();
         let versioned = harness.enable_versioning().await.unwrap();
+        harness.start(5).await;
+        harness.sleep(DETECTION).await;
         registry.delete_bucket(&versioned).await.unwrap();
 
         harness.start(3).await;
         harness.sleep(DETECTION).await;
         assert!(harness.node(3).registry().is_deleted(harness.bucket.id));
+    });
+}
+
+#[test]
+fn bucket_is_not_deleted_while_only_fallback_nodes_hold_a_value() {
+    with_members(5, Level::Strong, |harness| async move {
+        harness.sleep(5).await;
+        harness.cut_off(&[4, 5]).await;
+        let (fallback, options) = (harness.node(4), (Level::Quorum, KvBase::Anything));
+        fallback.catalog.kv().put(&harness.bucket, &key("k"), options, "v".into()).await.unwrap();
+
+        let early = harness.node(1).registry().delete_bucket(&harness.bucket).await;
+
+        assert!(matches!(early, Err(RegistryError::Unavailable { .. })), "I2: {early:?}");
+        harness.reconnect();
+        harness.sleep(2 * DETECTION).await;
+        let late = harness.node(1).registry().delete_bucket(&harness.bucket).await;
+        assert_eq!(late, Err(RegistryError::BucketNotEmpty));
+    });
+}
+
+#[test]
+fn value_on_a_reachable_fallback_node_prevents_the_deletion_until_it_is_deleted() {
+    with_members(4, Level::Strong, |harness| async move {
+        harness.sleep(5).await;
+        harness.cut_off(&[4]).await;
+        let written = harness.put_value(4, "k").await;
+        // Without its hints, the node retains the value as it does before their delivery.
+        let mut rows = harness.cluster.rows(id(4));
+        rows.retain(|(family, _), _| *family != Family::Hints);
+        harness.cluster.put_back(id(4), rows);
+        harness.reconnect();
+        harness.start(4).await;
+        harness.sleep(5).await;
+        let registry = harness.node(1).registry().clone();
+
+        let early = registry.delete_bucket(&harness.bucket).await;
+
+        assert!(format!("{early:?}").contains("that their replicas lack"), "I2: {early:?}");
+        harness.delete_value("k", written).await;
+        registry.delete_bucket(&harness.bucket).await.unwrap();
     });
 }
 

@@ -53,6 +53,7 @@ pub use quorum::message::COORDINATE_SERVICE;
 pub use quorum::plan::{PeerView, ReplicaPlan};
 pub use quorum::row_batch::RowBatch;
 pub use quorum::row_locks::RowLocks;
+pub use quorum::stored_values::StoredValues;
 pub use quorum::tally::{ReadDecision, ReadTally, WriteAnswer, WriteDecision, WriteTally};
 pub use quorum::{
     CoordinatorParts, Fanout, HeldBy, NewWrite, Payload, QuorumCoordinator, QuorumFailure,

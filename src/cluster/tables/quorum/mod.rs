@@ -34,6 +34,7 @@ mod scan_query;
 mod search;
 mod serve;
 mod serve_batch;
+pub(super) mod stored_values;
 pub(super) mod tally;
 mod witnessing;
 mod write;
