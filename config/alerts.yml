@@ -55,6 +55,12 @@ groups:
           severity: critical
         annotations:
           summary: "Index shards that lost all replicas: {{ $value }}. Run 'quorate loss list' to see the affected buckets."
+      - alert: QuorateWritesPossiblyLost
+        expr: max without (instance) (quorate_possible_loss_shards) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Index shards that may have lost writes: {{ $value }}. Run 'quorate loss list' to see the affected buckets."
       - alert: QuorateDiskStopped
         expr: quorate_disk_stopped > 0
         labels:

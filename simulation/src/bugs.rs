@@ -601,6 +601,16 @@ pub const NAMED: &[Bug] = &[
         "I2: a bucket is deleted with an acknowledged value",
     ),
     test(
+        ("corrupt-hint-discarded-silently", "A corrupt hint is deleted without a report."),
+        ("repair", "unrecoverable_hint_is_reported_and_does_not_block_other_hints"),
+        "I11: a lost write is not reported",
+    ),
+    test(
+        ("lost-majority-unreported", "Only the loss of all replicas is recorded."),
+        ("health", "writes_that_are_lost_with_a_majority_are_reported"),
+        "I11: a lost write is not reported",
+    ),
+    test(
         ("coded-write-fails-with-node", "An extent that misses its quorum is not rewritten."),
         ("catalog", "slow_replicas::coded_put_survives_the_death_of_a_node"),
         "a PUT fails although enough nodes remain",

@@ -350,11 +350,51 @@ fn unreferenced_fragments_raise_no_alarm_and_do_not_delay_a_rebalance() {
         harness.wipe(&[2, 3]).await;
 
         assert_eq!(harness.node(2).blobs.stranded_extents().len(), LARGE_OBJECTS);
+        assert_eq!(codes(&harness.status().await), ["WRITES_POSSIBLY_LOST"].into());
+        harness.acknowledge().await;
         assert_eq!(harness.status().await.health.findings, []);
         harness.cluster.start(World::node_id(6));
         harness.sleep(10).await;
         harness.change_members(StagedChange::Add { node: World::node_id(6).to_string() }).await;
         assert!(harness.check("grown").await.0.is_empty());
+        harness.shut_down();
+    }))
+    .unwrap();
+}
+
+#[test]
+fn writes_that_are_lost_with_a_majority_are_reported() {
+    simulate(Box::pin(async {
+        let harness = TestCluster::new(4, Setup { n: 3, ..SETUPS[0] }).await;
+        harness.stop(&[3]).await;
+        harness.put("late", 1).await;
+        harness.stop(&[1, 2]).await;
+        harness.cluster.start(World::node_id(3));
+
+        harness.wipe(&[1, 2]).await;
+
+        assert!(matches!(harness.get("late").await, Err(CatalogError::NoSuchKey)));
+        assert_eq!(codes(&harness.status().await), ["WRITES_POSSIBLY_LOST"].into(), "I11");
+        harness.acknowledge().await;
+        harness.wipe(&[2]).await;
+        assert_eq!(harness.status().await.health.findings, []);
+        harness.shut_down();
+    }))
+    .unwrap();
+}
+
+#[test]
+fn removing_a_majority_of_replicas_while_they_are_down_is_reported() {
+    simulate(Box::pin(async {
+        let harness = TestCluster::new(3, Setup { nodes: 5, n: 3, ..SETUPS[0] }).await;
+        harness.stop(&[4, 5]).await;
+        let remove = |number| StagedChange::Remove { node: World::node_id(number).to_string() };
+
+        harness.node(1).topology.stage(&StageRequest { wishes: vec![remove(4)] }).await.unwrap();
+        harness.change_members(remove(5)).await;
+
+        let status = harness.status().await;
+        assert!(codes(&status).contains("WRITES_POSSIBLY_LOST"), "{:#?}", status.health);
         harness.shut_down();
     }))
     .unwrap();

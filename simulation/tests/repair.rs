@@ -1411,6 +1411,34 @@ fn unrecoverable_hint_is_reported_and_does_not_block_other_hints() {
         assert!(stored() > corrupt, "no node stores a new hint");
         harness.cluster.start(TestCluster::id(3));
         harness.wait_until(20, "the intact hints are delivered", || stored() == corrupt).await;
+
+        harness.wait_until(900, "the corrupt hints are discarded", || stored() == 0).await;
+        let findings = Box::pin(harness.node(1).status(Level::Strong)).await.health.findings;
+        assert!(findings.iter().any(|it| it.code == "WRITES_POSSIBLY_LOST"), "I11: {findings:?}");
+        harness.shut_down();
+    })
+    .unwrap();
+}
+
+#[test]
+fn undecodable_hint_is_delivered_from_its_row() {
+    simulate(async {
+        let harness = TestCluster::start(30, 4, Level::Eventual, fast_repair()).await;
+        (1..=3).for_each(|owner| harness.cluster.crash(TestCluster::id(owner)));
+        harness.sleep(5).await;
+        put_values(&harness, 4, Level::Eventual, "only here").await;
+        let mut rows = harness.cluster.rows(TestCluster::id(4));
+        rows.iter_mut()
+            .filter(|(key, _)| key.0 == Family::Hints)
+            .for_each(|(_, it)| it.truncate(3));
+        harness.cluster.put_back(TestCluster::id(4), rows);
+        assert!(hints(&harness, 4) > 0);
+
+        (1..=4).for_each(|node| harness.cluster.start(TestCluster::id(node)));
+
+        let copies = || (1..=4).map(|node| values(&harness, node).len()).sum::<usize>();
+        let is_delivered = || hints(&harness, 4) == 0 && copies() == 3 * 20;
+        harness.wait_until(120, "every value is on its replicas", is_delivered).await;
         harness.shut_down();
     })
     .unwrap();

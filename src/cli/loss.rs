@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 
-use quorate_admin::admin_api::{LossReport, endpoints};
+use quorate_admin::admin_api::{LossReport, Losses, endpoints};
 use quorate_base::types::counted;
 
 use super::OutputFormat;
@@ -14,7 +14,7 @@ use super::table::{Table, format_time, or_dash};
 pub(super) enum LossCommand {
     /// List the buckets that have lost data
     List,
-    /// Acknowledge all listed losses to clear the DATA_LOST health finding; no data is changed
+    /// Acknowledge all listed losses to clear DATA_LOST and WRITES_POSSIBLY_LOST; no data is changed
     Acknowledge,
 }
 
@@ -24,18 +24,23 @@ pub(super) async fn run(
     command: LossCommand,
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
-    let report: LossReport = match command {
+    let report: Losses = match command {
         LossCommand::List => admin.get(endpoints::LOSSES).await?,
         LossCommand::Acknowledge => admin.call(endpoints::ACKNOWLEDGE_LOSSES, [], &()).await?,
     };
     Report::formatted(output, &report, render)
 }
 
-fn render(report: &LossReport) -> String {
+fn render(Losses { confirmed: report, possible }: &Losses) -> String {
     let mut text = match report.buckets.is_empty() {
+        true if !possible.is_empty() => String::new(),
         true => "There is no known unacknowledged data loss.\n".to_owned(),
         false => table(report),
     };
+    for loss in possible {
+        let (bucket, time) = (&loss.bucket, format_time(loss.detected_unix_ms));
+        text.push_str(&format!("Bucket {bucket} may have lost writes from before {time}.\n"));
+    }
     if report.buckets.iter().any(|loss| loss.lost_shards > 0) {
         text.push_str(
             "\n\

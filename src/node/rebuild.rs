@@ -346,6 +346,11 @@ impl Node {
             }
             let is_lost = |n| has_lost_all_replicas(&layout, (partition, n), node, &exchanged);
             self.registry().record_lost_partition(&layout, partition, is_lost).await?;
+            let mut destroyed = self.topology.destroyed_members(&layout, partition);
+            destroyed.extend(
+                exchanged.iter().filter(|it| *it.1 != QuorumStatus::Counted).map(|it| *it.0),
+            );
+            self.registry().record_lost_majority(&layout, partition, &destroyed).await?;
             rebuild_state.note(partition).await?;
         }
         Ok(self.publish_rebuild_progress(&replicated_partitions).await?)

@@ -1,5 +1,5 @@
-//! Durable records of index shards that lost all their replicas, and of the operator's
-//! acknowledgements.
+//! Durable records of index shards that lost all their replicas or may have lost some writes, and
+//! of the operator's acknowledgements.
 //!
 //! A loss may be detected while the metadata voters have no quorum, so the records do not go
 //! through Paxos. Every node stores them locally, and sets of records merge to the same result in
@@ -11,21 +11,24 @@
 
 use std::collections::BTreeMap;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::{Format, decode_format, encode_format};
+use quorate_base::consensus::majority;
 use quorate_base::env::log;
-use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_base::reconfiguration::ReplicaAssignments;
 use quorate_base::ring::{Layout, Partition};
-use quorate_base::types::BucketId;
-use quorate_cluster::tables::ReplicationError;
+use quorate_base::types::{BucketId, NodeId};
+use quorate_cluster::tables::{LossRecorder, ReplicationError, RowKey, TableId};
 use quorate_store::{Batch, Family, RowUpdate};
 
 use super::records::BucketRecord;
 use super::service::Registry;
-use super::shards::shards;
+use super::shards::{bucket_of, shards};
 
 /// The key of the records in [`Family::Local`].
 const LOSSES_KEY: &[u8] = b"losses";
@@ -63,6 +66,12 @@ struct ShardLoss {
     /// acknowledged.
     #[serde(rename = "o")]
     objects: (u64, u64),
+    /// Time at which the shard was last found to have possibly lost writes, or zero.
+    #[serde(rename = "s", default)]
+    suspected: HybridTime,
+    /// The latest value of `suspected` that the operator acknowledged.
+    #[serde(rename = "t", default)]
+    suspicion_acknowledged: HybridTime,
 }
 
 /// The recorded losses of a cluster.
@@ -91,6 +100,9 @@ impl LossRecords {
             mine.detected = mine.detected.max(theirs.detected);
             mine.acknowledged = mine.acknowledged.max(theirs.acknowledged);
             mine.objects = mine.objects.max(theirs.objects);
+            mine.suspected = mine.suspected.max(theirs.suspected);
+            mine.suspicion_acknowledged =
+                mine.suspicion_acknowledged.max(theirs.suspicion_acknowledged);
         }
     }
 
@@ -109,7 +121,21 @@ impl LossRecords {
 
     /// Acknowledges all shard losses that are currently recorded.
     pub fn acknowledge_shards(&mut self) {
-        self.shards.values_mut().for_each(|loss| loss.acknowledged = loss.detected);
+        for loss in self.shards.values_mut() {
+            (loss.acknowledged, loss.suspicion_acknowledged) = (loss.detected, loss.suspected);
+        }
+    }
+
+    fn suspect(&mut self, shard: ShardId, now: HybridTime) {
+        let loss = self.shards.entry(shard).or_default();
+        loss.suspected = now.max(HybridTime(loss.suspected.0.saturating_add(1)));
+    }
+
+    /// Returns the shards with an unacknowledged possible loss, each with its detection time.
+    #[doc(hidden)]
+    pub fn suspected(&self) -> impl Iterator<Item = (ShardId, HybridTime)> + '_ {
+        let pending = self.shards.iter().filter(|(_, it)| it.suspected > it.suspicion_acknowledged);
+        pending.map(|(shard, loss)| (*shard, loss.suspected))
     }
 
     /// Returns the number of a shard's objects whose loss the operator acknowledged.
@@ -197,6 +223,64 @@ impl Registry {
         self.update_losses(|records| lost.iter().for_each(|shard| records.record(*shard, now)))
             .await
     }
+
+    /// Records a possible loss for each index shard in `partition` that has lost a majority of its
+    /// replicas, but not all of them. The survivors cannot know which writes they have missed.
+    ///
+    /// # Errors
+    /// Returns an error if the metadata store cannot be written.
+    #[doc(hidden)]
+    pub async fn record_lost_majority(
+        &self,
+        layout: &Layout,
+        partition: Partition,
+        destroyed: &[NodeId],
+    ) -> Result<(), ReplicationError> {
+        // A single replica is either a minority or the only replica.
+        if destroyed.len() < 2 || has_bug("lost-majority-unreported") {
+            return Ok(());
+        }
+        let mut suspects = Vec::new();
+        for bucket in self.buckets() {
+            let ReplicaAssignments { owners, before, .. } =
+                ReplicaAssignments::of(layout, partition, bucket.n.into());
+            let holders = if before.is_empty() { owners } else { before };
+            let gone = holders.iter().filter(|it| destroyed.contains(&it.node)).count();
+            if (majority(holders.len())..holders.len()).contains(&gone) {
+                let here = ShardId::all_of(&bucket).filter(|(_, routing)| {
+                    layout.partitions_of_shard(routing).contains(&partition)
+                });
+                suspects.extend(here.map(|(shard, _)| shard));
+            }
+        }
+        self.record_suspects(suspects).await
+    }
+
+    async fn record_suspects(&self, shards: Vec<ShardId>) -> Result<(), ReplicationError> {
+        if shards.is_empty() {
+            return Ok(());
+        }
+        let now = self.coordinator.context().now();
+        self.update_losses(|records| shards.iter().for_each(|it| records.suspect(*it, now))).await
+    }
+}
+
+#[async_trait]
+impl LossRecorder for Registry {
+    async fn record_discarded(&self, row: &RowKey) -> Result<(), ReplicationError> {
+        let bucket = bucket_of(&row.routing).and_then(|id| self.bucket_by_id(id));
+        let Some(bucket) = bucket else { return Ok(()) };
+        // Only a sloppy write is acknowledged before a majority of the replicas has it.
+        let stored = self.cache.bucket_row(bucket.name.as_str());
+        if row.table != TableId::Kv && stored.is_some_and(|it| !it.may_be_under_replicated()) {
+            return Ok(());
+        }
+        let key = String::from_utf8_lossy(&row.sort);
+        log::error!(bucket = %bucket.name, ?key, "discarded a corrupt write that may have no other copy");
+        let mut shards = Vec::new();
+        shards.extend(ShardId::all_of(&bucket).find(|it| it.1 == row.routing).map(|it| it.0));
+        self.record_suspects(shards).await
+    }
 }
 
 #[cfg(test)]
@@ -218,12 +302,13 @@ mod tests {
     }
 
     fn records() -> impl Strategy<Value = LossRecords> {
-        prop::collection::vec((0_u8..3, 0_u16..3, 0_u64..9), 0..8).prop_map(|steps| {
+        prop::collection::vec((0_u8..4, 0_u16..3, 0_u64..9), 0..8).prop_map(|steps| {
             let mut records = LossRecords::default();
             for (kind, index, number) in steps {
                 match kind {
                     0 => records.record(shard(index), HybridTime(number)),
                     1 => records.acknowledge_shards(),
+                    2 => records.suspect(shard(index), HybridTime(number)),
                     _ => records.set_acknowledged_objects(shard(index), number),
                 }
             }

@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use quorate_base::env::{NextStep, Step, Worker, log, probe};
 use quorate_base::reconfiguration::{ReplicaAssignments, has_merged_enough};
 use quorate_base::ring::{Epoch, Layout, Partition};
+use quorate_base::types::NodeId;
 use quorate_cluster::tables::{METADATA_PARTITION, ReplicationError};
 
 use super::service::Topology;
@@ -121,6 +122,8 @@ impl Topology {
         if !self.repair.merge_owners(layout, partition, replication_factors).await? {
             return Ok(false);
         }
+        let destroyed = self.destroyed_members(layout, partition);
+        self.registry.record_lost_majority(layout, partition, &destroyed).await?;
         if let Some(since) = since {
             let is_lost =
                 |n| self.were_all_abandoned(layout, &ReplicaAssignments::of(layout, partition, n));
@@ -135,6 +138,15 @@ impl Topology {
         self.state.lock().settled.insert(partition, epoch);
         // The rebalance driver may now take the next step.
         Ok(true)
+    }
+
+    /// Returns the abandoned members, and this node if it has yet to rebuild `partition`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn destroyed_members(&self, layout: &Layout, partition: Partition) -> Vec<NodeId> {
+        let is_wiped = !self.coordinator.replica().standings().rebuilt.has(partition);
+        let abandoned = layout.course().lost.iter().copied().filter(|node| !self.is_up(*node));
+        abandoned.chain(is_wiped.then(|| self.me())).collect()
     }
 
     /// Returns whether this node replaces replicas that were all abandoned, which means that their

@@ -66,6 +66,10 @@ def test_two_of_three_lost_nodes_are_recovered_by_following_the_advice(small_clu
     wait_for(first, lambda: "start n3" in findings(first)["REBUILDING"]["next"])
 
     third.start(rebuild=True)
+    wait_for(first, lambda: set(findings(first)) == {"WRITES_POSSIBLY_LOST"})
+    assert "Bucket kept may have lost writes" in first.cli("loss", "list").stdout
+    wait_for(first, lambda: first.metric("quorate_possible_loss_shards") > 0)
+    first.cli("loss", "acknowledge")
     wait_until_healthy(first)
     assert read_all(third, "kept", bodies) == {200}
 

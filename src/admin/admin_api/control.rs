@@ -26,7 +26,7 @@ use super::iam_import::{IamImportReport, IamImportRequest};
 use super::layout::LayoutChange;
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
 use super::nodes::MaintenanceRequest;
-use super::object_health::{LossAction, LossReport, ObjectList, ObjectListQuery};
+use super::object_health::{LossAction, LossReport, Losses, ObjectList, ObjectListQuery};
 use super::ranges::{BucketRedundancy, PartitionMap};
 use super::rate_limits::RateLimitControl;
 use super::rebuild::RebuildApproval;
@@ -199,6 +199,12 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// Reports or acknowledges lost data.
     async fn losses(&self, _action: LossAction) -> Result<LossReport, AdminError> {
         Err(AdminError::new(ErrorKind::NotFound, "this server does not record lost data"))
+    }
+
+    /// Works like [`Self::losses`], and includes the writes that may be lost.
+    #[doc(hidden)]
+    async fn all_losses(&self, action: LossAction) -> Result<Losses, AdminError> {
+        Ok(Losses { confirmed: self.losses(action).await?, possible: Vec::new() })
     }
 
     /// Returns the current write of a key and the writes that lost a conflict.

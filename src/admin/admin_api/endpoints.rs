@@ -49,7 +49,7 @@ use super::layout::CommitRequest;
 use super::links::LinksReport;
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
 use super::nodes::{MaintenanceRequest, StopReport, StopRequest};
-use super::object_health::{LossReport, ObjectList, ObjectListQuery};
+use super::object_health::{Losses, ObjectList, ObjectListQuery};
 use super::ranges::{BucketOverview, PartitionMap};
 use super::rate_limits::{BucketSummary, KeyReport};
 use super::rebuild::RebuildApproval;
@@ -236,10 +236,10 @@ endpoints! {
         /// Start, pause or resume repair.
         REPAIR: POST "/v1/repair", Body<RepairRequest> => OK RepairReport;
         /// List the buckets that have lost data.
-        LOSSES: GET "/v1/losses", () => OK LossReport;
+        LOSSES: GET "/v1/losses", () => OK Losses;
         /// Acknowledge all known losses. The request clears the health finding `DATA_LOST`, returns
         /// the losses, and changes no data.
-        ACKNOWLEDGE_LOSSES: POST "/v1/losses/acknowledge", () => OK LossReport;
+        ACKNOWLEDGE_LOSSES: POST "/v1/losses/acknowledge", () => OK Losses;
     }
 
     "buckets" {

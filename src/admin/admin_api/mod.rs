@@ -91,8 +91,8 @@ pub use model::{
 };
 pub use nodes::{MaintenanceRequest, StopObstacle, StopReport, StopRequest};
 pub use object_health::{
-    BucketLoss, ListedObject, LossAction, LossReport, ObjectCounts, ObjectList, ObjectListQuery,
-    ObjectPart, SkippedShard,
+    BucketLoss, ListedObject, LossAction, LossReport, Losses, ObjectCounts, ObjectList,
+    ObjectListQuery, ObjectPart, PossibleLoss, SkippedShard,
 };
 pub use quorate_access::audit::trace;
 pub use ranges::{

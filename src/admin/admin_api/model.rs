@@ -257,8 +257,10 @@ impl ClusterStatus {
     /// disks should not be erased while there is such a finding.
     #[must_use]
     pub fn data_at_risk(&self) -> Option<&Finding> {
-        let is_about_data =
-            |it: &&Finding| it.code == "DATA_LOST" || it.code.starts_with("OBJECTS_");
+        let is_about_data = |it: &&Finding| {
+            matches!(&*it.code, "DATA_LOST" | "WRITES_POSSIBLY_LOST")
+                || it.code.starts_with("OBJECTS_")
+        };
         self.health.findings.iter().find(is_about_data)
     }
 

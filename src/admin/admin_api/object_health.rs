@@ -116,7 +116,27 @@ pub struct BucketLoss {
     pub acknowledged: bool,
 }
 
+/// A bucket that may have lost acknowledged writes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PossibleLoss {
+    /// The bucket name.
+    pub bucket: String,
+    /// The time of the latest detection, in milliseconds since the Unix epoch.
+    pub detected_unix_ms: u64,
+}
+
 /// The response to `GET /v1/losses` and `POST /v1/losses/acknowledge`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Losses {
+    /// The confirmed losses.
+    #[serde(flatten)]
+    pub confirmed: LossReport,
+    /// The buckets that lost a majority of some replicas, or in which a corrupt write was discarded.
+    #[serde(default)]
+    pub possible: Vec<PossibleLoss>,
+}
+
+/// The confirmed losses of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LossReport {
     /// The buckets that have lost data, sorted by name.

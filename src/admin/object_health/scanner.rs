@@ -46,6 +46,13 @@ static LOST_SHARDS: LazyLock<IntGauge> = LazyLock::new(|| {
     )
 });
 
+static SUSPECT_SHARDS: LazyLock<IntGauge> = LazyLock::new(|| {
+    metrics::gauge(
+        "quorate_possible_loss_shards",
+        "Number of index shards that may have lost writes, until that is acknowledged.",
+    )
+});
+
 /// The gossip key whose value is non-empty while a node fails to fetch extents that objects refer
 /// to.
 const UNFETCHABLE_FACT: &str = "unfetchable";
@@ -449,6 +456,8 @@ impl Scanner {
         let losses = registry.losses()?;
         let pending = losses.unacknowledged().filter(|(it, _)| !registry.is_deleted(it.bucket));
         LOST_SHARDS.set(i64::try_from(pending.count()).unwrap_or(i64::MAX));
+        let suspects = losses.suspected().filter(|(it, _)| !registry.is_deleted(it.bucket)).count();
+        SUSPECT_SHARDS.set(i64::try_from(suspects).unwrap_or(i64::MAX));
         if losses.is_empty() {
             return Ok(());
         }

@@ -67,6 +67,7 @@ pub use repair::anti_entropy::{
 };
 pub use repair::hints::{ExtentPusher, Hints};
 pub use replica::catch_up::{CatchUpState, METADATA_PARTITION};
+pub use replica::damage::LossRecorder;
 pub use replica::digest::Digest;
 pub use replica::error::{Outcome, ReplicationError};
 pub use replica::hint_ledger::{HintLedger, HintLimits, HintStats};

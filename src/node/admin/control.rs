@@ -23,7 +23,7 @@ use quorate_admin::admin_api::{
     RewrapRequest, RingReport, Role, SetBucketRequest, SetKeyRequest, TrafficReport, WorkersReport,
 };
 use quorate_admin::admin_api::{BucketRedundancy, PartitionMap, RateLimitControl};
-use quorate_admin::admin_api::{LossAction, LossReport, ObjectList, ObjectListQuery};
+use quorate_admin::admin_api::{LossAction, Losses, ObjectList, ObjectListQuery};
 use quorate_admin::admin_api::{MaintenanceRequest, SecretChange, SecretReport};
 use quorate_api::s3::Health;
 use quorate_base::env::{Monotonic, UnixMillis};
@@ -478,7 +478,7 @@ impl ClusterControl for AdminBackend {
         self.list_objects_at_risk(query).await
     }
 
-    async fn losses(&self, action: LossAction) -> Result<LossReport, AdminError> {
+    async fn all_losses(&self, action: LossAction) -> Result<Losses, AdminError> {
         self.handle_losses(action).await
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_admin::admin_api::{
-    AdminError, ErrorKind, ListedObject, LossAction, LossReport, ObjectList, ObjectListQuery,
+    AdminError, ErrorKind, ListedObject, LossAction, Losses, ObjectList, ObjectListQuery,
     ObjectPart, SkippedShard,
 };
 use quorate_admin::object_health::{Evidence, ListQuery};
@@ -71,7 +71,7 @@ impl AdminBackend {
         })
     }
 
-    pub(super) async fn handle_losses(&self, action: LossAction) -> Result<LossReport, AdminError> {
+    pub(super) async fn handle_losses(&self, action: LossAction) -> Result<Losses, AdminError> {
         self.current_layout()?;
         let monitor = &self.node.object_monitor;
         let failed = |error| self.admin_error(ErrorKind::Unavailable, &error);
@@ -81,7 +81,7 @@ impl AdminBackend {
             monitor.acknowledge(&objects).await.map_err(failed)?;
             report.buckets.iter_mut().for_each(|loss| loss.acknowledged = true);
         }
-        Ok(report)
+        Ok(Losses { confirmed: report, possible: self.node.possible_losses(&objects) })
     }
 
     /// Clears the "safe to power off" status of removed nodes while data is at risk, because their

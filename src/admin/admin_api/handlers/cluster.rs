@@ -32,8 +32,8 @@ pub(super) fn routes() -> Routes {
         })
         .serve(endpoints::SECRET, async |call| call.control.secret(None).await)
         .serve(endpoints::CHANGE_SECRET, async |call| call.control.secret(Some(call.input?)).await)
-        .serve(endpoints::LOSSES, async |call| call.control.losses(LossAction::Report).await)
+        .serve(endpoints::LOSSES, async |call| call.control.all_losses(LossAction::Report).await)
         .serve(endpoints::ACKNOWLEDGE_LOSSES, async |call| {
-            call.control.losses(LossAction::Acknowledge).await
+            call.control.all_losses(LossAction::Acknowledge).await
         })
 }

@@ -25,7 +25,7 @@ const LISTED_MAX = 1000;
 
 const acknowledge = () => ask({
   title: 'Acknowledge data loss',
-  text: 'This clears the DATA_LOST health finding for the listed buckets. It does not restore or delete any data.',
+  text: 'This clears the health findings about lost data for the listed buckets. It does not restore or delete any data.',
   isDangerous: false,
   action: 'Acknowledge',
   line: () => 'quorate loss acknowledge',
@@ -47,11 +47,11 @@ function countsCard(counts, list) {
 }
 
 /**
- * @param {BucketLoss[]} losses
+ * @param {{ buckets: BucketLoss[], possible: { bucket: string, detected_unix_ms: number }[] }} report
  * @param {() => void} refresh
  */
-function lossCard(losses, refresh) {
-  const isPending = losses.some((loss) => !loss.acknowledged);
+function lossCard({ buckets: losses, possible }, refresh) {
+  const isPending = possible.length > 0 || losses.some((loss) => !loss.acknowledged);
   const controls = isPending && button('Acknowledge', async () => (await acknowledge()) && refresh());
   /** @type {{ title: string, kind?: string, cell: (loss: BucketLoss) => unknown }[]} */
   const columns = [
@@ -63,7 +63,8 @@ function lossCard(losses, refresh) {
     { title: 'Acknowledged', cell: (it) => (it.acknowledged ? 'yes' : 'no') },
   ];
   return card('Data loss', { controls, line: 'quorate loss list' },
-    losses.length ? table('Data loss', columns, losses) : note('There is no unacknowledged data loss.'));
+    possible.map((it) => h('p.notice.warn', null, `Bucket ${it.bucket} may have lost writes from before `, moment(it.detected_unix_ms), '.')),
+    losses.length ? table('Data loss', columns, losses) : !isPending && note('There is no unacknowledged data loss.'));
 }
 
 /**
@@ -120,6 +121,6 @@ export async function show(page) {
   fill(page.root, heading('Integrity'), summary, listing);
   const refresh = await page.every(5000, async () => {
     const [status, losses] = await Promise.all([admin('GET', 'status'), admin('GET', 'losses')]);
-    update(summary, status.objects && countsCard(status.objects, list), lossCard(losses.buckets, () => refresh()));
+    update(summary, status.objects && countsCard(status.objects, list), lossCard(losses, () => refresh()));
   });
 }

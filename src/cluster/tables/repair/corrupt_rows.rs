@@ -9,8 +9,8 @@
 //!   waits for this node. The data that the rebuilding replica already holds is valid, and no other
 //!   node can supply what that replica lost.
 //! - *All replicas respond, and none has this record or a newer one.* The write reached only this
-//!   disk and is lost. No quorum acknowledged it. Its record would permanently shadow the readable
-//!   value on every replica, so this node erases the row and logs an error. Anti-entropy then
+//!   disk and is lost. No majority stored it. Its record would permanently shadow the readable
+//!   value on every replica, so this node reports and erases the row. Anti-entropy then
 //!   restores the row from the other replicas.
 //! - *A Paxos round wrote the record very recently.* The record may still be in flight to the other
 //!   replicas, so it is not erased until the maximum time in flight has passed.
@@ -215,6 +215,7 @@ impl Coordinator {
             key = %String::from_utf8_lossy(&row.sort),
             "lost a write: its data is corrupt on this disk and no other replica holds it"
         );
+        self.replica.record_discarded(row).await?;
         if !self.replica.erase(row, plan.partition, Some(digest_of(&record))).await? {
             return Ok(RepairOutcome::Deferred);
         }

@@ -2,7 +2,9 @@
 //! repair inventory, on which health and `ok-to-stop` rely.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{OnceLock, Weak};
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -35,10 +37,18 @@ impl Format for StoredDamage {
     const NUMBER: u16 = 1;
 }
 
+/// The durable report of writes that may be lost, which a higher layer maintains.
+#[async_trait]
+pub trait LossRecorder: Send + Sync {
+    /// Records that a corrupt copy of `row` will be discarded although it may be the only one.
+    async fn record_discarded(&self, row: &RowKey) -> Result<(), ReplicationError>;
+}
+
 /// The corrupt rows and blocks that await repair.
 #[derive(Default)]
 pub(in crate::tables) struct RowDamage {
     pub(in crate::tables) rows: RepairQueue<Partition>,
+    pub(in crate::tables) recorder: OnceLock<Weak<dyn LossRecorder>>,
     /// The failed reads of corrupt blocks, whose rows may belong to any partition.
     reads: Mutex<BTreeSet<CorruptRead>>,
     /// The value under [`KEY`]. The lock serializes its writers.
@@ -66,6 +76,17 @@ impl RowDamage {
 }
 
 impl Replica {
+    /// Calls [`LossRecorder::record_discarded`]. The row must stay if this fails.
+    pub(in crate::tables) async fn record_discarded(
+        &self,
+        row: &RowKey,
+    ) -> Result<(), ReplicationError> {
+        match self.damage.recorder.get().and_then(Weak::upgrade) {
+            Some(recorder) => recorder.record_discarded(row).await,
+            None => Err(ReplicationError::Busy("the node is starting or stopping".to_owned())),
+        }
+    }
+
     /// Queues `row` for repair if `error` indicates corruption. The repair first verifies the row.
     pub(in crate::tables) fn report_if_corrupt(
         &self,

@@ -3,7 +3,7 @@
 
 pub(super) mod activity;
 pub(super) mod catch_up;
-mod damage;
+pub(super) mod damage;
 pub(super) mod digest;
 pub(super) mod diverged;
 mod erase;

@@ -128,7 +128,7 @@ health_codes! {
         meaning: "A node has found corrupt, truncated or missing data on its disks, and has not \
             repaired it yet.",
         action: "Keep all nodes running, and check the disks of that node. Rebuild the node if a \
-            corrupt metadata block or hint remains.";
+            corrupt metadata block remains.";
     DataLost = "DATA_LOST", Critical,
         meaning: "A partition lost all of its replicas, or the data of some objects is lost. Keys in \
             a lost partition return 404. The finding survives restarts until you acknowledge it.",
@@ -432,6 +432,11 @@ health_codes! {
             their majority with one of them.",
         action: "The cluster spreads the voters once its members are up and upgraded. If the \
             widest bucket needs more voters than the small zones can balance, add nodes to those zones.";
+    WritesPossiblyLost = "WRITES_POSSIBLY_LOST", Warning,
+        meaning: "A majority of a partition's replicas was destroyed, or a corrupt write was \
+            discarded. Writes that had reached no other node are lost.",
+        action: "Run `quorate loss list`, check the recent writes and deletions in the listed \
+            buckets, then run `quorate loss acknowledge`.";
 }
 
 impl HealthCode {

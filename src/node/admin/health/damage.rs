@@ -75,7 +75,7 @@ pub(super) fn finding(peer: &PeerState) -> Option<Finding> {
         Some(counted(count.parse::<u64>().ok()?, kind))
     };
     let (name, items) = (name_of(peer), fact.split(' ').filter_map(describe).collect::<Vec<_>>());
-    let next = match fact.contains("block:") || fact.contains("hint:") {
+    let next = match fact.contains("block:") {
         true => format!(
             "keep all nodes running; if the finding remains, check the metadata disk of node \
              {name} and rebuild the node ('quorate node rebuild --help')"

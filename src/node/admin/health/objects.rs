@@ -8,7 +8,9 @@ use futures_util::future::join;
 
 use crate::admin::status::urgency;
 use crate::start::Node;
-use quorate_admin::admin_api::{BucketLoss, ClusterStatus, Finding, LossReport, ObjectCounts};
+use quorate_admin::admin_api::{
+    BucketLoss, ClusterStatus, Finding, LossReport, ObjectCounts, PossibleLoss,
+};
 use quorate_admin::object_health::{ClusterObjects, Evidence, ShardTally, Tally};
 use quorate_base::env::{deadline_in, log, timeout_at};
 use quorate_base::types::counted;
@@ -79,6 +81,7 @@ impl Node {
         // restore it.
         health.findings.splice(0..0, data_lost_finding(&self.loss_report(objects)));
         health.findings.extend(self.object_findings(&objects.tally, counts));
+        health.findings.extend(possible_loss_finding(self.possible_losses(objects)));
         health.findings.sort_by_key(urgency);
         if let Some(worst) = health.findings.first() {
             health.level = worst.level;
@@ -131,6 +134,17 @@ impl Node {
         findings
     }
 
+    pub(crate) fn possible_losses(&self, objects: &ClusterObjects) -> Vec<PossibleLoss> {
+        let mut by_name: BTreeMap<String, u64> = BTreeMap::new();
+        for (shard, detected) in objects.losses.suspected() {
+            let Some(bucket) = self.registry().bucket_by_id(shard.bucket) else { continue };
+            let latest = by_name.entry(bucket.name.to_string()).or_default();
+            *latest = detected.millis().max(*latest);
+        }
+        let loss = |(bucket, detected_unix_ms)| PossibleLoss { bucket, detected_unix_ms };
+        by_name.into_iter().map(loss).collect()
+    }
+
     pub(crate) fn loss_report(&self, objects: &ClusterObjects) -> LossReport {
         let layout = self.membership.holder().current();
         let mut by_name: BTreeMap<String, BucketLoss> = BTreeMap::new();
@@ -179,6 +193,16 @@ fn counts_of(tally: &Tally) -> ObjectCounts {
 /// Formats a number of objects, marked as a lower bound if the scan is incomplete.
 fn format_object_count(count: u64, counts: ObjectCounts) -> String {
     format!("{}{}", if counts.complete { "" } else { "at least " }, counted(count, "object"))
+}
+
+fn possible_loss_finding(losses: Vec<PossibleLoss>) -> Option<Finding> {
+    let names: Vec<String> = losses.into_iter().map(|loss| loss.bucket).collect();
+    let summary = format!(
+        "recent writes to {} may be lost, because their copies were destroyed or corrupt",
+        abbreviated_list(&names)
+    );
+    let next = "check the buckets in 'quorate loss list', then run 'quorate loss acknowledge'";
+    (!names.is_empty()).then(|| HealthCode::WritesPossiblyLost.finding(summary, next))
 }
 
 /// Returns a finding for the losses that the operator has not acknowledged.

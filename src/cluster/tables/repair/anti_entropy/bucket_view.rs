@@ -1,7 +1,10 @@
 //! The interface through which anti-entropy uses the bucket registry, which is a higher layer.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 
+use crate::tables::replica::damage::LossRecorder;
 use quorate_base::causality::HybridTime;
 use quorate_base::ring::{Layout, Partition};
 use quorate_base::types::NodeId;
@@ -22,7 +25,7 @@ pub enum SloppyBuckets {
 
 /// This node's view of the buckets.
 #[async_trait]
-pub trait BucketView: Send + Sync {
+pub trait BucketView: LossRecorder {
     /// Locates the sloppy buckets. Returns [`SloppyBuckets::InPartition`] unless this node is
     /// certain to know every bucket change that was committed before `known_until`.
     async fn sloppy_buckets(
@@ -45,6 +48,9 @@ impl Repair {
     /// Connects the registry. Only the first call has an effect.
     #[doc(hidden)]
     pub fn rely_on(&self, buckets: Box<dyn BucketView>) {
+        let buckets: Arc<dyn BucketView> = buckets.into();
+        let recorder = Arc::clone(&buckets) as Arc<dyn LossRecorder>;
+        drop(self.coordinator.replica().damage.recorder.set(Arc::downgrade(&recorder)));
         drop(self.buckets.set(buckets));
     }
 }

@@ -120,7 +120,7 @@ pub struct Repair {
     pub(super) requested_at: Mutex<Option<HybridTime>>,
     pub(super) fence_state: Mutex<FenceState>,
     /// The registry, which is connected after this service is opened.
-    pub(super) buckets: OnceLock<Box<dyn BucketView>>,
+    pub(super) buckets: OnceLock<Arc<dyn BucketView>>,
     /// Returns the replication factors in use.
     replication_factors: Box<dyn Fn() -> ReplicationFactorRange + Send + Sync>,
     /// The quorum status of each peer at the last complete exchange of a partition.

@@ -1,13 +1,29 @@
-//! Backoff for hints whose rows are corrupt, so that they are retried rarely and do not delay other
-//! hints.
+//! Hints whose rows are corrupt. They are retried with backoff, so that they do not delay other
+//! hints, and are finally reported and discarded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::tables::replica::digest::digest_of;
+use crate::tables::replica::error::ReplicationError;
+use crate::tables::replica::hint::{HintKey, HintRow};
+use crate::tables::replica::message::{ReadDetail, ReplicaReply, ReplicaRequest, WireRowKey};
+use crate::tables::replica::row_format::RowFlags;
+use crate::tables::replica::table::TableId;
+use quorate_base::causality::HybridTime;
 use quorate_base::env::Monotonic;
+use quorate_base::env::mutation::has_bug;
+use quorate_base::ring::Epoch;
 use quorate_base::types::{ExponentialBackoff, NodeId};
+use quorate_store::{MetaStore, StoreError};
+
+use super::delivery::{HintDelivery, Hints, unacknowledged};
+
+/// The number of attempts after which a corrupt row is discarded. They take about ten minutes, in
+/// which repair normally brings another copy of the write to the target.
+const ATTEMPTS_MAX: u32 = 8;
 
 /// The delays between attempts to deliver a corrupt row.
 const BACKOFF: ExponentialBackoff =
@@ -61,9 +77,98 @@ impl CorruptHints {
             .any(|(key, attempts)| key.starts_with(target.as_bytes()) && now >= attempts.not_before)
     }
 
+    /// Returns the number of corrupt hints for `target`.
+    pub(super) fn count(&self, target: NodeId) -> u64 {
+        self.hints.keys().filter(|key| key.starts_with(target.as_bytes())).count() as u64
+    }
+
+    fn is_exhausted(&self, key: &[u8]) -> bool {
+        self.hints.get(key).is_some_and(|attempts| attempts.failures >= ATTEMPTS_MAX)
+    }
+
     /// Returns the keys of all corrupt hints.
     pub(super) fn keys(&self) -> BTreeSet<Bytes> {
         self.hints.keys().cloned().collect()
+    }
+}
+
+/// Derives a hint that cannot be decoded from its row. Blocks the calling thread.
+pub(super) fn reconstruct_hint(meta: &dyn MetaStore, key: &HintKey) -> Result<HintRow, StoreError> {
+    let value = meta.get(key.row.table.family(), &key.row.stored(key.partition))?;
+    let n = value.map_or(0, |value| RowFlags::of(&value).n);
+    Ok(HintRow { n, since: HybridTime(0), bytes: None })
+}
+
+impl Hints {
+    /// Deletes each of these hints if its target already holds the write or a newer one, or if its
+    /// attempts are exhausted.
+    pub(super) async fn handle_corrupt(
+        &self,
+        corrupt: Vec<(HintKey, HintRow)>,
+    ) -> Result<(), ReplicationError> {
+        for (hint_key, hint) in corrupt {
+            let key = hint_key.key();
+            let is_exhausted = self.corrupt.lock().is_exhausted(&key);
+            let covered = match self.coordinator.is_live(hint_key.target) {
+                true => self.covered_by_target(hint_key.clone(), hint).await?,
+                false => None,
+            };
+            let is_deleted = match covered {
+                Some(delivery) => self.delete_delivered_hint(&delivery).await?,
+                None => is_exhausted && self.discard(hint_key, hint).await?,
+            };
+            if is_deleted {
+                self.corrupt.lock().forget(&key);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports a possible loss and deletes the hint, provided that its row still fails its checksum.
+    async fn discard(&self, hint_key: HintKey, hint: HintRow) -> Result<bool, ReplicationError> {
+        let (replica, row, partition) =
+            (self.coordinator.replica(), &hint_key.row, hint_key.partition);
+        // The record is read first, so that its digest protects a write that replaces it.
+        let record = replica.fetch(row, partition, ReadDetail::Record).await.map(|it| it.record);
+        let verified = replica.fetch(row, partition, ReadDetail::RecordAndBytes).await;
+        let (Ok(Some(record)), Err(ReplicationError::Damaged(_))) = (record, verified) else {
+            return Ok(false);
+        };
+        if row.table == TableId::Extents {
+            // The extent's data may be intact, so it stays. Object health reports missing data.
+            return replica.retire_hint(&hint_key, digest_of(&record), None).await;
+        }
+        if !has_bug("corrupt-hint-discarded-silently") {
+            replica.record_discarded(row).await?;
+        }
+        self.delete_delivered_hint(&HintDelivery { hint_key, hint, record, inline: Bytes::new() })
+            .await
+    }
+
+    /// Returns the corrupt local row if its target already has every write in it.
+    async fn covered_by_target(
+        &self,
+        hint_key: HintKey,
+        hint: HintRow,
+    ) -> Result<Option<HintDelivery>, ReplicationError> {
+        let replica = self.coordinator.replica();
+        // The target may have an extent's row and still need the data from this node.
+        if hint_key.row.table == TableId::Extents {
+            return Ok(None);
+        }
+        // This kind of read skips the checksums. The record's version may still be intact.
+        let contents = replica.fetch(&hint_key.row, hint_key.partition, ReadDetail::Record).await;
+        let Some(record) = contents.ok().and_then(|contents| contents.record) else {
+            return Ok(None);
+        };
+        let Epoch(layout) = self.coordinator.layout()?.epoch(hint_key.partition);
+        let row = WireRowKey::of(&hint_key.row);
+        let request = ReplicaRequest::Read { layout, row, want: ReadDetail::RecordAndBytes };
+        let response = self.coordinator.call_replica(hint_key.target, &request, Bytes::new()).await;
+        let (reply, _) = response.map_err(|error| unacknowledged(error.to_string()))?;
+        let ReplicaReply::Row { record: Some(remote) } = reply else { return Ok(None) };
+        let is_covered = replica.schema(hint_key.row.table)?.covers(&remote, &record);
+        Ok(is_covered.then(|| HintDelivery { hint_key, hint, record, inline: Bytes::new() }))
     }
 }
 

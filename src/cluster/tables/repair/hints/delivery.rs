@@ -32,7 +32,7 @@ use quorate_base::types::NodeId;
 use quorate_store::{Batch, Family, FamilyVersion, KeyRange, StoreError, Visit, next_prefix};
 
 use super::backoff::{DeliveryBackoff, PassOutcome};
-use super::corrupt::CorruptHints;
+use super::corrupt::{CorruptHints, reconstruct_hint};
 use super::count::{count, first_of_each};
 use super::pusher::ExtentPusher;
 
@@ -66,11 +66,11 @@ static DELIVERED: std::sync::LazyLock<prometheus::IntCounter> = std::sync::LazyL
 });
 
 /// A hint and its row, ready for delivery.
-struct HintDelivery {
-    hint_key: HintKey,
-    hint: HintRow,
-    record: Bytes,
-    inline: Bytes,
+pub(super) struct HintDelivery {
+    pub(super) hint_key: HintKey,
+    pub(super) hint: HintRow,
+    pub(super) record: Bytes,
+    pub(super) inline: Bytes,
 }
 
 /// The part of a page of hints that fits in one message.
@@ -193,7 +193,8 @@ impl Hints {
             let is_over_limit = self.ledger.is_expired(target) || self.ledger.is_full();
             let is_due = liveness == Liveness::Up || is_over_limit || !self.is_member(target);
             // If only corrupt hints remain, do not scan them again until one is due.
-            let has_deliverable = stats.rows > stats.damaged
+            let known_corrupt = self.corrupt.lock().count(target);
+            let has_deliverable = stats.rows > stats.damaged.min(known_corrupt)
                 || (stats.damaged > 0 && self.corrupt.lock().is_due(target, now));
             if !is_due || !has_deliverable || !self.backoff.lock().try_start(target, now) {
                 continue;
@@ -232,10 +233,7 @@ impl Hints {
             if !all_accepted {
                 pass = PassOutcome::Incomplete;
             }
-            // Corrupt hints can be resolved only by querying the target, so it must be up.
-            if up {
-                self.handle_corrupt(corrupt).await?;
-            }
+            self.handle_corrupt(corrupt).await?;
             let is_finished = !more && full_at.is_none();
             from = full_at.unwrap_or(last).to_vec();
             from.push(0);
@@ -289,17 +287,16 @@ impl Hints {
                     more = true;
                     return Visit::Stop;
                 }
-                match (HintKey::parse(key), HintRow::decode(value)) {
-                    (Some(hint_key), Ok(hint)) => hint_page.push((hint_key.locate(&layout), hint)),
-                    _ => {
-                        log::error!(
-                            "skipped a corrupt hint; anti-entropy will repair its target replica"
-                        )
-                    }
-                }
+                let hint = HintRow::decode(value).ok();
+                hint_page.extend(HintKey::parse(key).map(|it| (it.locate(&layout), hint)));
                 Visit::Next
             })?;
-            Ok::<_, StoreError>((hint_page, more))
+            let mut complete = Vec::with_capacity(hint_page.len());
+            for (hint_key, hint) in hint_page {
+                let hint = hint.map_or_else(|| reconstruct_hint(meta, &hint_key), Ok)?;
+                complete.push((hint_key, hint));
+            }
+            Ok::<_, StoreError>((complete, more))
         });
         Ok(page.await?)
     }
@@ -363,48 +360,6 @@ impl Hints {
             }
             Err(error) => Err(error),
         }
-    }
-
-    /// Handles hints whose rows are corrupt and cannot be delivered. A hint is deleted only if its
-    /// target already holds the write or a newer one. Otherwise it is retried later.
-    async fn handle_corrupt(
-        &self,
-        corrupt: Vec<(HintKey, HintRow)>,
-    ) -> Result<(), ReplicationError> {
-        for (hint_key, hint) in corrupt {
-            if let Some(delivery) = self.covered_by_target(hint_key, hint).await?
-                && self.delete_delivered_hint(&delivery).await?
-            {
-                self.corrupt.lock().forget(&delivery.hint_key.key());
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the corrupt local row if its target already has every write in it.
-    async fn covered_by_target(
-        &self,
-        hint_key: HintKey,
-        hint: HintRow,
-    ) -> Result<Option<HintDelivery>, ReplicationError> {
-        let replica = self.coordinator.replica();
-        // The target may have an extent's row and still need the data from this node.
-        if hint_key.row.table == TableId::Extents {
-            return Ok(None);
-        }
-        // This kind of read skips the checksums. The record's version may still be intact.
-        let contents = replica.fetch(&hint_key.row, hint_key.partition, ReadDetail::Record).await;
-        let Some(record) = contents.ok().and_then(|contents| contents.record) else {
-            return Ok(None);
-        };
-        let Epoch(layout) = self.coordinator.layout()?.epoch(hint_key.partition);
-        let row = WireRowKey::of(&hint_key.row);
-        let request = ReplicaRequest::Read { layout, row, want: ReadDetail::RecordAndBytes };
-        let response = self.coordinator.call_replica(hint_key.target, &request, Bytes::new()).await;
-        let (reply, _) = response.map_err(|error| unacknowledged(error.to_string()))?;
-        let ReplicaReply::Row { record: Some(remote) } = reply else { return Ok(None) };
-        let is_covered = replica.schema(hint_key.row.table)?.covers(&remote, &record);
-        Ok(is_covered.then(|| HintDelivery { hint_key, hint, record, inline: Bytes::new() }))
     }
 
     /// Deletes a hint whose row has been purged or erased.
@@ -573,7 +528,7 @@ impl Hints {
 
     /// Deletes a delivered hint, and also its row if this node has no other reason to store it.
     /// Does nothing if the row has changed since it was read.
-    async fn delete_delivered_hint(
+    pub(super) async fn delete_delivered_hint(
         &self,
         delivery: &HintDelivery,
     ) -> Result<bool, ReplicationError> {
@@ -594,6 +549,6 @@ impl Hints {
 }
 
 /// Returns the error for a replica that did not acknowledge a request.
-fn unacknowledged(reason: String) -> ReplicationError {
+pub(super) fn unacknowledged(reason: String) -> ReplicationError {
     ReplicationError::Unavailable { answered: 0, needed: 1, outcome: Outcome::Unknown, reason }
 }

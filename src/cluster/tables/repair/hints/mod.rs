@@ -3,7 +3,7 @@
 //!
 //! # Invariants
 //! 1. A hint becomes durable in the same batch as its write.
-//! 2. A hint is deleted only after its target replica has acknowledged the row or holds a newer
+//! 2. An intact hint is deleted only after its target has acknowledged the row or holds a newer
 //!    one, or after all other replicas of the row have acknowledged it. A replica that is being
 //!    rebuilt does not count. Hints are never deleted because of their age or number.
 //! 3. A node that has reached its hint limits stores no *new* hints.
@@ -22,8 +22,8 @@
 //! - *The target never returns.* Hints that exceed the age limit are delivered to the other
 //!   replicas, and are deleted once all of those replicas have acknowledged the rows.
 //! - *A hinted row is corrupt.* The row is not delivered. It counted toward the write quorum W, so
-//!   its hint remains until the target is found to have every write in the row. The hint is
-//!   reported as corrupt, is retried with exponential backoff, and does not delay other hints.
+//!   its hint remains until the target has every write in the row, or until a possible loss has been
+//!   recorded. It does not delay other hints.
 //! - *The target is up but rejects its rows*, because it is being rebuilt or its disk is full.
 //!   Delivery is retried with exponential backoff.
 //! - *A bucket is deleted while it has hinted writes.* The hint statistics never report zero while
