@@ -611,6 +611,14 @@ pub const NAMED: &[Bug] = &[
         "I11: a lost write is not reported",
     ),
     test(
+        ("corrupt-inline-uncounted", "Object health ignores inline bodies."),
+        (
+            "strong",
+            "corruption::inline_object_without_an_intact_copy_is_lost_until_it_is_overwritten",
+        ),
+        "I11: a corrupt object is not reported",
+    ),
+    test(
         ("coded-write-fails-with-node", "An extent that misses its quorum is not rewritten."),
         ("catalog", "slow_replicas::coded_put_survives_the_death_of_a_node"),
         "a PUT fails although enough nodes remain",

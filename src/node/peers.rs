@@ -29,6 +29,7 @@ struct PeerSnapshot {
     takes_writes: bool,
     is_idle: bool,
     is_draining: bool,
+    has_corrupt_rows: bool,
     /// Whether the peer supports encryption, erasure coding, storage classes and quotas. `None`
     /// while the peer is starting and has not published its state.
     supports_storage_features: Option<bool>,
@@ -92,6 +93,7 @@ fn take_snapshot(gossip: &dyn Gossip, transport: &dyn Transport) -> Snapshot {
                 takes_writes: published_disk_state(&peer) != DiskState::Stopped,
                 is_idle: is_idle(&peer),
                 is_draining: crate::drain::is_draining(&peer),
+                has_corrupt_rows: crate::admin::health::damage::has_corrupt_rows(&peer),
                 supports_storage_features: peer
                     .facts
                     .contains_key(facts::ZONE)
@@ -119,6 +121,10 @@ impl PeerView for GossipPeerView {
 
     fn is_connected(&self, node: NodeId) -> bool {
         self.snapshot.load().get(&node).is_some_and(|known| known.is_connected)
+    }
+
+    fn has_corrupt_rows(&self, node: NodeId) -> bool {
+        self.snapshot.load().get(&node).is_some_and(|known| known.has_corrupt_rows)
     }
 
     fn is_restarting(&self, node: NodeId) -> bool {

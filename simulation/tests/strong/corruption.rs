@@ -141,3 +141,39 @@ fn corrupt_version_with_one_replica_is_still_listed() {
         assert_eq!(page.entries.len(), 2);
     });
 }
+
+/// Waits for the scrubber, and returns the number of lost objects in the status.
+async fn lost_objects(harness: &TestCluster) -> u64 {
+    harness.sleep(SCRUB_WAIT_SECONDS).await;
+    let status = Box::pin(harness.node(1).status(Level::Strong)).await;
+    println!("{:#?}", status.health);
+    status.objects.unwrap().lost
+}
+
+#[test]
+fn inline_object_without_an_intact_copy_is_lost_until_it_is_overwritten() {
+    with_cluster(45, Level::Strong, |harness| async move {
+        harness.put(1, "k", TEXT, WriteCondition::Always).await.unwrap();
+        harness.sleep(5).await;
+        (1..=3).for_each(|number| harness.cluster.crash(id(number)));
+
+        for number in 1..=3 {
+            corrupt_rows(&harness, number, Family::Inline).await;
+        }
+
+        assert_eq!(lost_objects(&harness).await, 1, "I11: a corrupt object is not reported");
+        harness.put(1, "k", "restored", WriteCondition::Always).await.unwrap();
+        assert_eq!(lost_objects(&harness).await, 0);
+    });
+}
+
+#[test]
+fn noncurrent_version_without_an_intact_copy_is_lost() {
+    with_cluster_of(1, 46, Level::Strong, |harness| async move {
+        let harness = with_an_old_version(&harness).await;
+
+        corrupt_rows(&harness, 1, Family::Versions).await;
+
+        assert_eq!(lost_objects(&harness).await, 1);
+    });
+}

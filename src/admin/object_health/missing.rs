@@ -32,8 +32,8 @@ pub(super) struct MissingReports(BTreeMap<NodeId, (Monotonic, Vec<ObjectName>)>)
 
 impl MissingReports {
     pub(super) fn insert(&mut self, node: NodeId, mut objects: Vec<ObjectName>, now: Monotonic) {
-        // A report combines the fetch queue with up to two passes over the sloppy writes.
-        objects.truncate(3 * REPORTED_MAX);
+        // A report combines the fetch queue, the corrupt rows and two passes over the sloppy writes.
+        objects.truncate(4 * REPORTED_MAX);
         self.0.insert(node, (now, objects));
     }
 

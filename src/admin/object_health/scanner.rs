@@ -351,6 +351,7 @@ impl Scanner {
         self.next_tick = deadline_in(monitor.clock(), pause.clamp(TICK, QUEUE_PAUSE_MAX));
         self.publish(BACKLOG_FACT, if is_complete { "" } else { "yes" });
         objects.extend(self.sloppy.unreadable());
+        objects.extend(monitor.catalog.corrupt_objects().take(REPORTED_MAX));
         monitor.report_missing(assignment, objects).await;
     }
 

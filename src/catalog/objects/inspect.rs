@@ -17,6 +17,7 @@ use crate::rows::{
 use crate::service::Catalog;
 use quorate_base::causality::HybridTime;
 use quorate_base::codec::decode_format;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::ring::{Partition, ShardSegment};
 use quorate_base::types::NodeId;
 use quorate_blob::{Availability, ExtentHealth, ExtentRef, ObjectName, RoutedExtent};
@@ -72,7 +73,7 @@ impl ShardCursor {
 pub enum WeakestPart {
     /// The replicas of the object record, which also hold the data of a small object.
     Metadata,
-    /// The replicas of one extent.
+    /// The replicas of one extent, or of a corrupt inline body.
     Replicas,
     /// The fragments of one erasure-coded extent.
     Fragments,
@@ -331,7 +332,8 @@ impl Catalog {
         inspected.iter_mut().for_each(|version| version.retain_extents_at_risk(now));
         let layout = self.coordinator.layout().map_err(CatalogError::from)?;
         for version in self.without_stale(bucket, inspected).await {
-            let health = version.weakest_part(metadata);
+            let inline = Box::pin(self.inline_health(bucket, &version.stored, metadata)).await;
+            let health = inline.unwrap_or_else(|| version.weakest_part(metadata));
             if health.availability != Availability::Complete {
                 let incomplete = version.extents.iter().filter(|(_, it)| it.has_missing_bytes);
                 let partitions = incomplete.map(|(routed, _)| layout.partition_of(&routed.routing));
@@ -342,6 +344,47 @@ impl Catalog {
             }
         }
         Ok(page)
+    }
+
+    /// Returns the objects whose rows are known to be corrupt on this node.
+    #[doc(hidden)]
+    pub fn corrupt_objects(&self) -> impl Iterator<Item = ObjectName> + use<> {
+        let rows = self.coordinator.replica().corrupt_rows().all();
+        rows.into_iter().filter_map(|(row, _)| {
+            let sort = match row.table {
+                TableId::Objects => row.sort,
+                TableId::Versions => parse_version_key(&row.sort)?.0,
+                _ => return None,
+            };
+            Some(ObjectName { routing: row.routing, sort })
+        })
+    }
+
+    /// Returns the health of an inline body that is corrupt on a replica.
+    async fn inline_health(
+        &self,
+        bucket: &BucketRecord,
+        stored: &StoredVersion,
+        metadata: PartHealth,
+    ) -> Option<PartHealth> {
+        if !matches!(stored.object.body, BodyLocation::Inline { .. })
+            || has_bug("corrupt-inline-uncounted")
+        {
+            return None;
+        }
+        let copies = self.coordinator.copies_if_corrupt(&stored.row, bucket.n.into()).await?;
+        if self.is_superseded(bucket, stored).await || self.is_unused_row(bucket, stored).await {
+            return None;
+        }
+        let decode = |record: &Bytes| StoredVersion::decode(stored.row.clone(), record).ok()?;
+        let intact = copies.intact.iter().filter_map(decode);
+        let available = intact.filter(|copy| copy.written >= stored.written).count();
+        let availability = match (available, copies.unknown) {
+            (0, 0) => Availability::Lost,
+            (0, _) => Availability::Unreadable,
+            _ => Availability::Degraded.max(metadata.availability),
+        };
+        Some(PartHealth { part: WeakestPart::Replicas, availability, available, ..metadata })
     }
 
     /// Returns the availability of the metadata of `key`, at the bucket's consistency level.

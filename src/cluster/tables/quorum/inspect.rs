@@ -12,7 +12,43 @@ use quorate_base::types::NodeId;
 use super::QuorumCoordinator;
 use super::read::ReadResponse;
 
+/// The copies of a row that is corrupt on at least one replica.
+#[derive(Debug, Default)]
+pub struct RowCopies {
+    /// The records that passed their checksums. They may be stale.
+    pub intact: Vec<Bytes>,
+    /// The number of replicas that did not respond.
+    pub unknown: usize,
+}
+
 impl QuorumCoordinator {
+    /// Verifies `row` on its replicas, and returns `None` if no copy is corrupt. Sends no request
+    /// unless a replica reports corrupt rows.
+    #[doc(hidden)]
+    pub async fn copies_if_corrupt(&self, row: &RowKey, n: usize) -> Option<RowCopies> {
+        let plan = ReplicaPlan::for_row(&self.layout, row, n, Level::All).ok()?;
+        let (suspects, others): (Vec<NodeId>, Vec<NodeId>) =
+            plan.owners.iter().partition(|it| self.peers.has_corrupt_rows(**it));
+        let (mut copies, mut is_corrupt) = (RowCopies::default(), false);
+        for replicas in [suspects, others] {
+            for replica in replicas {
+                if !self.is_live(replica) {
+                    copies.unknown += 1;
+                    continue;
+                }
+                match self.read_replica(replica, &plan, row, ReadDetail::RecordAndBytes).await.1 {
+                    ReadResponse::Full(contents) => copies.intact.extend(contents.record),
+                    ReadResponse::Corrupt(_) => is_corrupt = true,
+                    ReadResponse::Digest(_) | ReadResponse::Failed(_) => copies.unknown += 1,
+                }
+            }
+            if !is_corrupt {
+                return None;
+            }
+        }
+        Some(copies)
+    }
+
     /// Returns the record that each replica holds for `row`, in preference order. This is intended
     /// for operators.
     ///

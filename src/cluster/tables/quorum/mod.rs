@@ -13,7 +13,7 @@
 
 mod fanout;
 mod forward;
-mod inspect;
+pub(super) mod inspect;
 pub(super) mod level;
 pub(super) mod message;
 pub(super) mod plan;

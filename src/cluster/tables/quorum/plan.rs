@@ -197,6 +197,12 @@ pub trait PeerView: Send + Sync {
         false
     }
 
+    /// Returns whether the node reports corrupt rows that await repair.
+    #[doc(hidden)]
+    fn has_corrupt_rows(&self, _node: NodeId) -> bool {
+        false
+    }
+
     /// Returns false if the disk of `node` is known to have failed.
     fn takes_writes(&self, node: NodeId) -> bool;
 

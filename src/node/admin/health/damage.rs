@@ -67,6 +67,11 @@ impl Node {
     }
 }
 
+/// Returns whether `peer` reports corrupt rows.
+pub(crate) fn has_corrupt_rows(peer: &PeerState) -> bool {
+    peer.facts.get(FACT).is_some_and(|fact| fact.contains("row:"))
+}
+
 /// Returns a finding if `peer` is up and has damage that awaits repair.
 pub(super) fn finding(peer: &PeerState) -> Option<Finding> {
     let fact = peer.facts.get(FACT).filter(|it| !it.is_empty() && peer.liveness == Liveness::Up)?;

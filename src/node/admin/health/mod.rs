@@ -8,7 +8,7 @@ pub(super) mod advice;
 pub(crate) mod availability;
 mod clocks;
 pub(crate) mod codes;
-mod damage;
+pub(crate) mod damage;
 pub(crate) mod disks;
 pub(super) mod healing;
 mod links;
