@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use quorate_catalog::{KvBase, ListVersions, WriteCondition};
+use quorate_catalog::{DeletionRequest, KvBase, ListVersions, WriteCondition};
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{BucketSettings, KvMode};
 use quorate_registry::{BucketRecord, CreateBucket, OwnerId, Versioning};
@@ -162,17 +162,30 @@ fn inline_object_without_an_intact_copy_is_lost_until_it_is_overwritten() {
         }
 
         assert_eq!(lost_objects(&harness).await, 1, "I11: a corrupt object is not reported");
+        assert!(harness.get(1, "k").await.is_err());
         harness.put(1, "k", "restored", WriteCondition::Always).await.unwrap();
         assert_eq!(lost_objects(&harness).await, 0);
     });
 }
 
 #[test]
-fn noncurrent_version_without_an_intact_copy_is_lost() {
+fn versions_without_an_intact_copy_are_lost_and_the_current_one_can_be_deleted() {
     with_cluster_of(1, 46, Level::Strong, |harness| async move {
         let harness = with_an_old_version(&harness).await;
 
         corrupt_rows(&harness, 1, Family::Versions).await;
+        assert_eq!(lost_objects(&harness).await, 1);
+        harness.put(1, "other", TEXT, WriteCondition::Always).await.unwrap();
+        let mut rows = harness.cluster.rows(id(1));
+        rows.retain(|(family, _), value| *family != Family::Inline || *value != TEXT);
+        harness.cluster.put_back(id(1), rows);
+        harness.start(1).await;
+        assert_eq!(lost_objects(&harness).await, 2);
+
+        let (catalog, name) = (harness.node(1).catalog.clone(), key("other"));
+        let version = catalog.head_object(&harness.bucket, &name, None).await.unwrap().0.version;
+        let request = DeletionRequest { version, ..DeletionRequest::default() };
+        catalog.delete_object(&harness.bucket, &name, request).await.unwrap();
 
         assert_eq!(lost_objects(&harness).await, 1);
     });

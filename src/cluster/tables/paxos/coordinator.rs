@@ -17,6 +17,7 @@ use crate::tables::quorum::{
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::ReadDetail;
 use crate::tables::replica::mode::{ReplicationMode, era_of};
+use crate::tables::replica::read::check_inline;
 use crate::tables::replica::row_format::record_in;
 use crate::tables::replica::row_key::RowKey;
 use quorate_base::env::{metrics, probe};
@@ -129,6 +130,12 @@ impl Coordinator {
         }
         let read = self.read_with_paxos(row, n, OperationKind::Read, Bytes::new()).await;
         count_read(&read);
+        // A promise omits the inline bytes of a lost object.
+        if want == ReadDetail::RecordAndBytes
+            && let Ok(ReadReceipt { record: Some(record), inline, .. }) = &read
+        {
+            check_inline(self.replica.schema(row.table)?.record_info(record)?.inline, inline)?;
+        }
         read
     }
 

@@ -14,8 +14,8 @@
 //!   restores the row from the other replicas.
 //! - *A Paxos round wrote the record very recently.* The record may still be in flight to the other
 //!   replicas, so it is not erased until the maximum time in flight has passed.
-//! - *There is no other replica (replication factor 1).* The row remains, and reads report the
-//!   corruption.
+//! - *All copies are corrupt, or there is no other replica.* The row remains, and reads report the
+//!   corruption. Clients can replace or delete the current version of an object.
 //! - *More rows are corrupt than the queue holds.* Once it has drained, an extra scrub finds the rest.
 //! - *The record itself cannot be decoded.* Another replica's record replaces it if the replacement
 //!   covers all writes in the corrupt record, or has the same or a higher ballot. Otherwise the
@@ -164,7 +164,7 @@ impl Coordinator {
 
     async fn repair_and_record(&self, row: &RowKey, partition: Partition) {
         let outcome = match self.repair_row(row, partition).await {
-            Ok(RepairOutcome::Intact) => return self.replica.corrupt_rows().remove(row),
+            Ok(RepairOutcome::Intact) => return self.forget_damage(row),
             Ok(RepairOutcome::Repaired) => "mended",
             Ok(RepairOutcome::Lost) => "lost",
             Ok(RepairOutcome::Deferred) => return,
@@ -174,6 +174,11 @@ impl Coordinator {
             }
         };
         REPAIRED_ROWS.with_label_values(&[outcome]).inc();
+        self.forget_damage(row);
+    }
+
+    fn forget_damage(&self, row: &RowKey) {
+        self.replica.damage.beyond_repair.lock().remove(row);
         self.replica.corrupt_rows().remove(row);
     }
 
@@ -205,6 +210,12 @@ impl Coordinator {
         }
         if let Some(error) = failure {
             return Err(error);
+        }
+        if row.table == TableId::Objects
+            && (responded < all || all == 0)
+            && self.copies_if_corrupt(row, flags.n.into()).await.is_some_and(|it| it.unknown == 0)
+        {
+            self.replica.damage.beyond_repair.lock().insert(row.clone());
         }
         let is_in_flight = self.is_recent_decision(row, &record)?;
         if responded < all || all == 0 || !plan.is_owner(self.context.node) || is_in_flight {

@@ -48,6 +48,8 @@ pub trait LossRecorder: Send + Sync {
 #[derive(Default)]
 pub(in crate::tables) struct RowDamage {
     pub(in crate::tables) rows: RepairQueue<Partition>,
+    /// The queued object records whose inline bytes no replica could supply.
+    pub(in crate::tables) beyond_repair: Mutex<BTreeSet<RowKey>>,
     pub(in crate::tables) recorder: OnceLock<Weak<dyn LossRecorder>>,
     /// The failed reads of corrupt blocks, whose rows may belong to any partition.
     reads: Mutex<BTreeSet<CorruptRead>>,
@@ -56,6 +58,13 @@ pub(in crate::tables) struct RowDamage {
 }
 
 impl RowDamage {
+    /// Returns the inline bytes for a promise on a row whose bytes are corrupt, or `None` if the vote
+    /// must wait for the repair (rule 9). Without the bytes, a round can replace or delete a lost
+    /// object, but no replica accepts a value that retains it.
+    pub(super) fn inline_for_promise(&self, row: &RowKey) -> Option<Bytes> {
+        self.beyond_repair.lock().contains(row).then(Bytes::new)
+    }
+
     /// Loads the damage that was known before the restart. If the record is itself unreadable, reads
     /// and the scrubber find the rows again.
     pub(super) fn load(rows: &Rows) -> Self {

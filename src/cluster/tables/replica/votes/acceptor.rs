@@ -406,9 +406,8 @@ impl Replica {
         if info.inline.is_some() {
             inline = self.rows.newest(Family::Inline, locked.key)?.unwrap_or_default();
             if let Err(error) = check_inline(info.inline, &inline) {
-                // A replica cannot vote on a corrupt record until the record is repaired (rule 9).
                 self.damage.rows.enqueue(vote_request.row, vote_request.partition);
-                return Err(error);
+                inline = self.damage.inline_for_promise(vote_request.row).ok_or(error)?;
             }
         }
         Ok(accepted_from_info(info, Bytes::copy_from_slice(record), inline))
