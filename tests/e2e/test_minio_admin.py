@@ -8,7 +8,7 @@ import pytest
 from Crypto.Cipher import AES
 from minio.error import MinioAdminException
 
-from iam_accounts import Account, allow, client, deny, policy, session_key
+from iam_accounts import Account, allow, client, deny, policy, session_key, trust
 from minio_clients import Shell, sdk
 from refusals import presigned, refused, send
 from test_quotas import wait_until_counted
@@ -151,7 +151,7 @@ def test_mc_shows_changes_and_removes_users_groups_and_policies(account, tmp_pat
 @needs_mc
 @pytest.mark.lengthy
 def test_a_user_manages_its_own_access_keys_with_mc(account, tmp_path):
-    user, bucket = add_user(account, allow("s3:*")), account.bucket()
+    user, bucket = add_user(account, allow(["s3:*", "iam:UpdateAccessKey"])), account.bucket()
     sh = Shell(account.node.s3_port, user, tmp_path)
     (tmp_path / "list.json").write_text(policy(allow(["s3:ListBucket"], ["arn:aws:s3:::*"])))
 
@@ -293,6 +293,38 @@ def test_only_a_user_key_has_self_service_and_a_deny_ends_it(account, admin):
     admin.policy_add("no-keys", policy=json.loads(policy({"Effect": "Deny", "Action": "admin:CreateServiceAccount"})))
     admin.policy_set("no-keys", user=user[0])
     assert call(account.node, user, "PUT", "add-service-account", {}, True) == DENIED
+
+
+def test_a_disabled_group_suspends_the_role_sessions_of_its_members(account, admin):
+    user, role = add_user(account, allow("sts:*")), account.role("any", trust("*"), allow("s3:*"))
+    session = client(account.node, "sts", user).assume_role(RoleArn=role, RoleSessionName="early")
+    s3 = client(account.node, "s3", session_key(session))
+    admin.group_add("team", [user[0]])
+
+    admin.group_disable("team")
+    with refused("AccessDenied"):
+        s3.list_buckets()
+    admin.group_enable("team")
+    s3.list_buckets()
+
+
+def test_a_right_over_service_accounts_covers_neither_user_keys_nor_other_commands(account, admin):
+    owner, caller = unique("administrator"), add_user(account)
+    secret = {"secretKey": "long-enough", "status": "enabled"}
+    assert call(account.node, account.key, "PUT", f"add-user?accessKey={owner}", secret, True) == (200, None)
+    actions = ["admin:RemoveServiceAccount", "admin:CreateUser"]
+    admin.policy_add("helpdesk", policy=json.loads(policy({"Effect": "Allow", "Action": actions})))
+    admin.policy_set("helpdesk", user=caller[0])
+    own, other = (account.iam.create_access_key(UserName=it)["AccessKey"]["AccessKeyId"] for it in (caller[0], owner))
+    account.iam.update_access_key(UserName=caller[0], AccessKeyId=own, Status="Inactive")
+    iam, update = client(account.node, "iam", caller), f"update-service-account?accessKey={own}"
+
+    iam.delete_access_key(UserName=owner, AccessKeyId=other)
+    with refused("AccessDenied"):
+        iam.delete_access_key(UserName=owner, AccessKeyId=owner)
+    with refused("AccessDenied"):
+        iam.create_access_key(UserName=owner)
+    assert call(account.node, caller, "POST", update, {"newStatus": "on"}, True) == DENIED
 
 
 def test_a_secret_cannot_be_set_without_the_right_to_create_keys(account):

@@ -68,6 +68,21 @@ impl Resource {
         if call.params.get("PolicyArn").is_some() {
             context = context.with("iam:PolicyARN", Self::Policy.target(account, call)?.0);
         }
+        // MinIO has no user without its user key, so a change to that key is a change to the user.
+        if matches!(self, Self::KeyHolder) && names_user_key(account, call) {
+            let is_deletion = name == "DeleteAccessKey";
+            if !is_deletion
+                && call.principal.denies_iam("iam:SetUserStatus", &arn, &context)
+                && call.principal.has_minio_policies()
+            {
+                return Err(call.denial("iam:SetUserStatus", &arn));
+            }
+            context = context.with_minio_action(if is_deletion {
+                "admin:DeleteUser"
+            } else {
+                "admin:EnableUser"
+            });
+        }
         let require = |name: &str, arn: &str| {
             let action = format!("iam:{name}");
             match call.principal.allows_iam(&action, arn, &context) {
@@ -124,6 +139,12 @@ impl Resource {
             }
         })
     }
+}
+
+/// Returns whether `AccessKeyId` names a key whose ID is the name of its user.
+fn names_user_key(account: &Account, call: &Call<'_>) -> bool {
+    let key = call.params.get("AccessKeyId").and_then(|id| account.key(id).ok());
+    key.is_some_and(|key| account.is_user_key(key))
 }
 
 fn identity<'a>(account: &'a Account, kind: IdentityKind, name: &str) -> Target<'a> {

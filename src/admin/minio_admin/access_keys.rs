@@ -17,7 +17,7 @@ use quorate_registry::identities::{AccessKey, Account, NewAccessKey, PrincipalKi
 use quorate_registry::settings::policy::IdentityPolicy;
 
 use super::call::Call;
-use super::changes::{self, Status, find, is_user_key};
+use super::changes::{self, Status, find};
 use super::error::{ApiError, Code};
 use super::policies::to_json;
 use super::policy_documents::{is_blank_policy, parse_policy};
@@ -232,6 +232,10 @@ fn require(
     user: Option<&str>,
 ) -> Result<(), ApiError> {
     match user {
+        // An administrator may have disabled or narrowed the key, so its user has no default right.
+        Some(name) if action == "UpdateAccessKey" => {
+            call.target(account, User, name).require(action)
+        }
         Some(name) => call.target(account, User, name).require_or_own(action),
         None if call.principal.kind() == PrincipalKind::Root => {
             call.require(action, &account.arn("root"))
@@ -250,7 +254,7 @@ fn find_key(
     action: &str,
     id: &str,
 ) -> Result<Arc<AccessKey>, ApiError> {
-    let key = account.key(id).ok().filter(|key| !is_user_key(account, key)).ok_or_else(|| {
+    let key = account.key(id).ok().filter(|key| !account.is_user_key(key)).ok_or_else(|| {
         let message = "The specified service account is not found (Specified service account does \
                        not exist)";
         ApiError::new(Code::NoSuchAccessKey, message)
@@ -261,7 +265,7 @@ fn find_key(
 
 fn keys_of(call: &Call<'_>, account: &Account, user: Option<&str>) -> Vec<Value> {
     let parent = parent_name(call, account, user);
-    let keys = account.keys_of(user).filter(|key| !is_user_key(account, key));
+    let keys = account.keys_of(user).filter(|key| !account.is_user_key(key));
     keys.map(|key| describe(&parent, key)).collect()
 }
 

@@ -191,6 +191,11 @@ pub(super) struct Target<'a> {
 }
 
 impl Target<'_> {
+    /// Sets the `admin:` action by which policies in MinIO's dialect decide the checks.
+    pub(super) fn with_minio_action(self, action: &'static str) -> Self {
+        Self { context: self.context.with_minio_action(action), ..self }
+    }
+
     /// Requires that a policy allows an IAM action on the target.
     pub(super) fn require(&self, action: &str) -> Result<(), ApiError> {
         self.call.require_in(&self.context, action, &self.arn)

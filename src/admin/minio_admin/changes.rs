@@ -79,12 +79,6 @@ pub(super) fn policy_names<'a>(account: &'a Account, holder: &'a Identity) -> Ve
     names
 }
 
-/// Returns whether `key` is the key whose ID is the name of its user.
-pub(super) fn is_user_key(account: &Account, key: &AccessKey) -> bool {
-    let user = key.user.as_ref().and_then(|name| account.identity(IdentityKind::User, name).ok());
-    user.is_some_and(|user| user.name == key.id)
-}
-
 fn check_case(noun: &str, existing: &str, name: &str) -> Result<(), ApiError> {
     if existing == name {
         return Ok(());
@@ -127,7 +121,7 @@ pub fn put_user(edit: &mut AccountEdit<'_>, name: &str, secret: &str) -> Result<
     ensure(edit, IdentityKind::User, name)?;
     let secret = Secret(secret.to_owned());
     // If the ID belongs to any other key, `create_key` rejects it.
-    if edit.key(name).is_ok_and(|key| is_user_key(edit, key)) {
+    if edit.key(name).is_ok_and(|key| edit.is_user_key(key)) {
         edit.update_key(name, |key| key.secret = secret)?;
     } else {
         let (user, id) = (Some(name.to_owned()), Some(name.to_owned()));
@@ -151,7 +145,7 @@ pub fn create_service_key(
         find(edit, IdentityKind::User, user)?;
     }
     let key = edit.create_key(new)?;
-    if is_user_key(edit, &key) {
+    if edit.is_user_key(&key) {
         let message = "the access key of a service account must differ from the name of its user";
         return Err(ApiError::invalid(message));
     }

@@ -171,7 +171,6 @@ impl Operation {
             Handler::AddUser
                 | Handler::UserInfo
                 | Handler::AddKey
-                | Handler::UpdateKey
                 | Handler::KeyInfo
                 | Handler::ListKeys
                 | Handler::ListKeysOfUsers

@@ -18,6 +18,7 @@ use quorate_registry::settings::policy::IdentityPolicy;
 use super::call::Call;
 use super::changes::{self, find, find_policy, policy_names};
 use super::error::{ApiError, Code};
+use super::operation::Handler;
 use super::policy_documents::parse_policy;
 
 /// Creates or replaces a policy.
@@ -105,7 +106,10 @@ impl Holder<'_> {
     /// Authorizes the action `Attach` or `Detach` for the policy with this ARN.
     fn require(self, account: &Account, verb: &str, policy_arn: &str) -> Result<(), ApiError> {
         let noun = if self.kind == Group { "Group" } else { "User" };
-        let target = self.call.target(account, self.kind, self.name);
+        let mut target = self.call.target(account, self.kind, self.name);
+        if self.call.operation.handler == Handler::SetPolicies {
+            target = target.with_minio_action("admin:AttachUserOrGroupPolicy");
+        }
         target.require_for_policy(&format!("{verb}{noun}Policy"), policy_arn)
     }
 

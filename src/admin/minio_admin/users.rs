@@ -27,7 +27,9 @@ pub(super) async fn add(call: &Call<'_>) -> Result<(), ApiError> {
         let target = call.target(edit, User, name);
         target.require_or_own("CreateUser")?;
         // Setting a secret gives the caller the user's rights, exactly as creating a key does.
-        target.require_or_own("CreateAccessKey")?;
+        call.target(edit, User, name)
+            .with_minio_action("admin:CreateUser")
+            .require_or_own("CreateAccessKey")?;
         if edit.identity(User, name).is_ok_and(|user| Status::of(user) != status) {
             target.require("SetUserStatus")?;
             reject_own_user(call, name)?;

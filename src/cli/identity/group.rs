@@ -50,15 +50,12 @@ pub(in crate::cli) enum GroupCommand {
         #[arg(required = true, value_name = "USER")]
         users: Vec<String>,
     },
-    /// Stop applying a group's policies to its members
-    ///
-    /// A member loses all rights if it or one of its groups has a policy in MinIO's dialect. Built-in
-    /// policies do not count, so a member that has only those keeps its other rights.
+    /// Deny every request of a group's members, regardless of their other policies
     Disable {
         /// Group name
         name: String,
     },
-    /// Apply a disabled group's policies again
+    /// Restore the rights of a disabled group's members
     Enable {
         /// Group name
         name: String,

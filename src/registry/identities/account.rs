@@ -82,7 +82,7 @@ pub struct Identity {
     /// The creation time.
     pub created: UnixMillis,
     /// Whether the identity is disabled. A disabled user or role cannot authenticate, and the
-    /// policies of a disabled group do not apply.
+    /// members of a disabled group are denied every request.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_disabled: bool,
     /// The tags.
@@ -477,30 +477,30 @@ impl Account {
         self.keys.get(id).ok_or_else(missing)
     }
 
-    /// Returns the policies of a user or a role, including those of a user's enabled groups.
+    /// Returns whether `key` is the key whose ID is the name of its user.
+    #[doc(hidden)]
     #[must_use]
-    pub fn effective_policies(&self, identity: &Identity) -> Vec<IdentityPolicy> {
-        let groups: Vec<&Identity> = self.groups_of(identity).map(|group| &**group).collect();
-        let all = self.policies_of_holders(groups.iter().copied().chain([identity]));
-        if groups.iter().all(|group| !group.is_disabled) {
-            return all;
-        }
-        // MinIO denies everything to the members of a disabled group.
-        if all.iter().any(IdentityPolicy::is_minio) {
-            let deny = r#"{"Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#;
-            return vec![IdentityPolicy::from_valid(deny.to_owned())];
-        }
-        self.policies_of_holders(
-            groups.into_iter().filter(|group| !group.is_disabled).chain([identity]),
-        )
+    pub fn is_user_key(&self, key: &AccessKey) -> bool {
+        let user = key.user.as_ref().and_then(|name| self.users.get(name));
+        user.is_some_and(|user| user.name == key.id)
     }
 
-    fn policies_of_holders<'a>(
-        &self,
-        holders: impl Iterator<Item = &'a Identity>,
-    ) -> Vec<IdentityPolicy> {
+    /// Returns a policy that denies everything if one of the user's groups is disabled, as in MinIO.
+    /// Skipping the group's policies instead would also lift their restrictions.
+    pub(super) fn suspension(&self, user: &Identity) -> Option<IdentityPolicy> {
+        let deny = r#"{"Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#;
+        let is_suspended = self.groups_of(user).any(|group| group.is_disabled);
+        is_suspended.then(|| IdentityPolicy::from_valid(deny.to_owned()))
+    }
+
+    /// Returns the policies of a user or a role, including those of a user's groups.
+    #[must_use]
+    pub fn effective_policies(&self, identity: &Identity) -> Vec<IdentityPolicy> {
+        if let Some(denial) = self.suspension(identity) {
+            return vec![denial];
+        }
         let (mut policies, mut attached) = (Vec::new(), BTreeSet::new());
-        for holder in holders {
+        for holder in self.groups_of(identity).map(|group| &**group).chain([identity]) {
             policies.extend(holder.inline.values().map(|inline| inline.document.clone()));
             attached.extend(&holder.attached);
         }

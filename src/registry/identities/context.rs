@@ -25,6 +25,8 @@ pub struct CallContext {
     /// The values of [`ConditionKey::Named`] keys, of query parameters under `s3:NAME`, and of
     /// headers.
     named: BTreeMap<String, Vec<String>>,
+    /// The action that MinIO checks for the call, if the IAM action does not determine it.
+    pub(super) minio_action: Option<&'static str>,
 }
 
 impl CallContext {
@@ -37,7 +39,15 @@ impl CallContext {
             source_ip: address.map(|address| address.ip().to_canonical()),
             is_encrypted: peer.is_some_and(|peer| peer.encrypted),
             named: BTreeMap::new(),
+            minio_action: None,
         }
+    }
+
+    /// Sets the `admin:` action by which policies in MinIO's dialect decide the call.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_minio_action(self, action: &'static str) -> Self {
+        Self { minio_action: Some(action), ..self }
     }
 
     /// Adds a value to a key such as `sts:ExternalId`, `iam:PolicyARN` or `issuer.example:sub`. A key

@@ -353,16 +353,20 @@ impl Principal {
     /// such as `iam:CreateUser` or `kv:GetValue`, on the resource with this ARN.
     #[must_use]
     pub fn allows_iam(&self, action: &str, resource: &str, call: &CallContext) -> bool {
-        let facts = PrincipalCall { principal: self, call };
-        self.decide(&self.query(action, resource, &facts)) == PolicyDecision::Allowed
+        self.decide_call(action, resource, call) == PolicyDecision::Allowed
     }
 
     /// Returns whether the principal's own policies explicitly deny an action, or a boundary does not
     /// allow it. Use this for actions that a caller may perform by default.
     #[must_use]
     pub fn denies_iam(&self, action: &str, resource: &str, call: &CallContext) -> bool {
+        self.decide_call(action, resource, call) == PolicyDecision::Denied
+    }
+
+    fn decide_call(&self, action: &str, resource: &str, call: &CallContext) -> PolicyDecision {
         let facts = PrincipalCall { principal: self, call };
-        self.decide(&self.query(action, resource, &facts)) == PolicyDecision::Denied
+        let query = self.query(action, resource, &facts);
+        call.minio_action.map_or_else(|| self.decide(&query), |name| self.decide_as(&query, name))
     }
 
     /// Returns whether the principal may perform `action`, such as `sts:AssumeRole` or

@@ -172,7 +172,11 @@ impl RegistryCache {
             }
             StoredSubject::Role { name, id } => {
                 let role = valid_role(&account, (name, id), session.revision)?;
-                (Subject::Role(Arc::clone(role)), account.effective_policies(role))
+                let mut policies = account.effective_policies(role);
+                policies.extend(
+                    parent.and_then(|it| it.identities.as_ref()?.suspension(it.identity()?)),
+                );
+                (Subject::Role(Arc::clone(role)), policies)
             }
             StoredSubject::External { policies, ids } => {
                 let deny_all = || vec![IdentityPolicy::from_valid(String::new())];

@@ -172,6 +172,7 @@ fn user_has_only_the_rights_of_its_policies_and_enabled_groups() {
 
     node.edit(|account| account.disable(Group, "devs")).unwrap();
     assert!(!may_put_values());
+    assert!(!allows(&node.key("ANN").unwrap(), "s3:GetObject"));
 }
 
 #[test]

@@ -37,7 +37,7 @@ function showGroup(account, group) {
     { kind: 'offers', cell: (user) => actions(account.button('Remove', () => remove(user), 'quiet')) },
   ];
   const controls = [account.toggleButton(GROUP, name, { isEnabled: group.enabled,
-    text: 'The group’s policies stop applying to its members. Members with MinIO policies other than the built-in ones lose all rights.' }),
+    text: 'The group’s members lose all rights, including those from other policies, until you enable the group.' }),
     account.deleteButton(GROUP, name, 'The group’s policies stop applying to its members. The members are not deleted.')];
   account.draw(GROUP, { title: name, controls },
     card('General', { line: account.line(GROUP, 'info', name) },

@@ -33,7 +33,7 @@ impl Principal {
     #[must_use]
     pub fn explain_iam(&self, action: &str, resource: &str, call: &CallContext) -> String {
         let facts = PrincipalCall { principal: self, call };
-        self.explain(&self.query(action, resource, &facts), None)
+        self.explain(&self.query(action, resource, &facts), call.minio_action)
     }
 
     /// Explains why [`Principal::may_assume`] returned false.

@@ -153,6 +153,9 @@ const ALTERNATIVES: [(&str, &[&str]); 7] = [
 
 /// Returns the action that MinIO checks where AWS checks `action`.
 pub(crate) fn minio_action(action: &str) -> &str {
+    if action == "iam:CreateAccessKey" {
+        return "admin:CreateServiceAccount";
+    }
     SUBSTITUTES.iter().find(|(aws, _)| *aws == action).map_or(action, |(_, minio)| *minio)
 }
 

@@ -7,6 +7,8 @@
 //!    plain list in a `Deny` or a negated list in an `Allow`, therefore also matches what it would
 //!    match in AWS. Conditions must favor the caller both with MinIO's values and with the actual ones.
 //! 3. An action that MinIO does not know, such as `kv:GetValue`, has its usual meaning.
+//! 4. Several of MinIO's commands can need the same IAM action. Such a request names the `admin:`
+//!    action of its command, and no other `admin:` action allows it.
 
 use super::condition::{Condition, IfUnknown};
 use super::condition_key::{ConditionContext, ConditionKey};
@@ -27,6 +29,8 @@ pub(super) struct MinioStatement {
     native: Vec<Pattern>,
     /// All other listed patterns, in lowercase.
     foreign: Vec<Pattern>,
+    /// The listed patterns before the replacement of `admin:` actions, in lowercase.
+    written: Vec<Pattern>,
     /// The conditions of `base`, for the actual values of a request.
     actual_conditions: Vec<Condition>,
 }
@@ -50,6 +54,8 @@ pub(super) fn action_pattern(text: &str) -> Result<Pattern, MalformedPolicy> {
 pub(super) struct Fields {
     pub(super) other: Vec<(String, Json)>,
     pub(super) actions: Vec<String>,
+    /// The actions of the document from which `actions` derive.
+    written: Vec<String>,
     /// Whether the actions are those of `NotAction`.
     is_inverted: bool,
     /// The effect of the statement on the listed actions.
@@ -72,15 +78,19 @@ impl Fields {
             })?;
             iam.extend(actions);
         }
-        fields.actions.retain(|action| !minio_actions::is_admin(action));
+        let (written, others): (Vec<String>, Vec<String>) =
+            fields.actions.drain(..).partition(|action| minio_actions::is_admin(action));
+        (fields.actions, fields.written) = (others.clone(), others);
         if fields.is_inverted {
             fields.actions.append(&mut iam);
+            fields.written.extend_from_slice(&written);
             if fields.actions.is_empty() {
                 (fields.actions, fields.is_inverted) = (vec!["*".to_owned()], false);
+                fields.written.clone_from(&fields.actions);
                 fields.on_listed = fields.on_listed.opposite();
             }
         }
-        let mut admin = Self { actions: iam, ..fields.clone() };
+        let mut admin = Self { actions: iam, written, ..fields.clone() };
         admin.other.retain(|(name, _)| !name.ends_with("Resource"));
         admin.other.push(("Resource".to_owned(), Json::Text("*".to_owned())));
         Ok([fields, admin].into_iter().filter(|it| !it.actions.is_empty()).collect())
@@ -101,6 +111,7 @@ impl Fields {
         Ok(Self {
             other,
             actions: actions.into_strings().ok_or_else(missing)?,
+            written: Vec::new(),
             is_inverted,
             on_listed,
         })
@@ -129,12 +140,15 @@ impl MinioStatement {
                 native.push(action_pattern("s3:GetObject")?);
             }
         }
+        let written =
+            fields.written.iter().map(|it| action_pattern(it).map(Pattern::into_lowercase));
+        let written = written.collect::<Result<Vec<_>, _>>()?;
         let base = Statement::parse(fields.into_json(), PolicyKind::Identity, Variables::Enabled)?;
         Ok(base.map(|mut base| {
             base.conditions.iter_mut().for_each(Condition::use_minio_operators);
             let actual_conditions =
                 base.conditions.iter().map(Condition::for_actual_values).collect();
-            Self { base, native, foreign, actual_conditions }
+            Self { base, native, foreign, written, actual_conditions }
         }))
     }
 
@@ -144,7 +158,7 @@ impl MinioStatement {
         let unknown = self.base.if_unknown(query.stage);
         let is_covered = match query.action.starts_with("s3:") {
             true => self.covers_s3(query, name),
-            false => self.covers_other(query),
+            false => self.covers_other(query, name),
         };
         is_covered && self.conditions_hold(query.facts, unknown)
     }
@@ -177,15 +191,29 @@ impl MinioStatement {
         }
     }
 
-    fn covers_other(&self, query: &PolicyQuery<'_>) -> bool {
+    fn covers_other(&self, query: &PolicyQuery<'_>, name: &str) -> bool {
         // MinIO compares a wildcard action's resources with an admin request, which has no bucket.
         let denies_admin = || {
             self.base.effect == Effect::Deny
                 && query.action.starts_with("iam:")
                 && self.base.covers_resource(&PolicyQuery { resource: Some(NO_BUCKET), ..*query })
         };
-        self.base.actions.matches(|pattern| pattern.may_match(query.action))
-            && (self.covers_either(query) || denies_admin())
+        self.covers_action(query.action, name) && (self.covers_either(query) || denies_admin())
+    }
+
+    fn covers_action(&self, action: &str, name: &str) -> bool {
+        let as_translated = self.base.actions.matches(|pattern| pattern.may_match(action));
+        if !name.starts_with("admin:") {
+            return as_translated;
+        }
+        let name = name.to_ascii_lowercase();
+        let is_listed = self.written.iter().any(|it| it.may_match(action) || it.may_match(&name));
+        match (self.base.effect, self.base.actions.is_inverted) {
+            (Effect::Allow, false) => is_listed,
+            (Effect::Allow, true) => !is_listed && as_translated,
+            (Effect::Deny, false) => is_listed || as_translated,
+            (Effect::Deny, true) => !is_listed,
+        }
     }
 
     /// Compares the resources with a request, and counts each pattern that MinIO or AWS would match.
