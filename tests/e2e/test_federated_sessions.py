@@ -32,6 +32,7 @@ from test_upgrade import upgrade
 NewCluster = Callable[..., Cluster]
 SECRET = f'console_client_secret = "{CLIENT_SECRET}"'
 FORMER = "arn:aws:iam::210987654321"
+TAGS = "https://aws.amazon.com/tags"
 web = urllib3.PoolManager(retries=False)
 
 
@@ -135,6 +136,56 @@ def test_a_claim_must_have_the_exact_name_of_a_policy(world: World) -> None:
     assert world.write(world.session(policy=["readonly", "uploads"])) == "AccessDenied"
     with refused("AccessDenied"):
         world.session(policy=["readwrite", "No-Uploads"])
+
+
+def test_an_unclear_name_of_a_restriction_refuses_the_sign_in(world: World) -> None:
+    world.create_policy("no-pay", deny("s3:PutObject"))
+    for item in ("readonly,no-pay", "a; no-pay", "readonly no-pay", " no-pay", "/no-pay", '["no-pay"]'):
+        with refused("AccessDenied"):
+            world.session(policy=["readwrite", item])
+    for nested in (["no-pay"], {"name": "no-pay"}):
+        with refused("InvalidIdentityToken"):
+            world.session(policy=["readwrite", nested])
+
+    assert world.write(world.session(policy="readwrite, no-pay")) == "AccessDenied"
+    assert world.write(world.session(policy=["readwrite", "a,readonly", "no-pay committee"])) == "ok"
+
+
+def test_omitted_and_structured_groups_are_unknown(world: World) -> None:
+    guest: list[Condition] = [{"ForAnyValue:StringEquals": {"jwt:groups": "guests"}}]
+
+    assert world.denying(world.session(hasgroups=True), guest) == guest
+    assert world.denying(world.session(groups=["staff", {"name": "guests"}]), guest) == guest
+    assert world.denying(world.session(groups=["staff"]), guest) == []
+
+
+def test_session_tags_restrict_in_both_formats_or_refuse_the_sign_in(world: World) -> None:
+    provider = world.account.arn(f"oidc-provider/{world.issuer.name}")
+    trusted = federated_trust(provider, {"StringEquals": {"jwt:aud": CLIENT_ID}})
+    action = '"sts:AssumeRoleWithWebIdentity"'
+    role = world.account.role("tagged", trusted.replace(action, f'[{action}, "sts:TagSession"]'), allow("s3:*"))
+    red: list[Condition] = [{"StringEquals": {"aws:PrincipalTag/team": "red"}}]
+    flat: dict[str, Any] = {f"{TAGS}/principal_tags/Team": "red"}
+    nested: dict[str, Any] = {TAGS: [{"principal_tags": {"team": ["red"]}}]}
+    invalid: list[dict[str, Any]] = [
+        {f"{TAGS}/principal_tag/team": "red"},
+        {f"{TAGS}/principal_tags/team": ["blue", ["red"]]},
+        {**flat, TAGS: {"principal_tags": {"team": ["blue"]}}},
+        {"_claim_names": {TAGS: "source"}},
+    ]
+
+    for arn in (role, None):
+        for claims in (flat, nested, flat | nested):
+            assert world.denying(world.session(arn, **claims), red) == red, (arn, claims)
+        for claims in invalid:
+            with refused("InvalidIdentityToken"):
+                world.session(arn, **claims)
+    with refused("AccessDenied"):
+        world.session(world.web_role, **flat)
+    world.chain(world.session(role, **flat))
+    transitive = world.session(role, **flat, **{f"{TAGS}/transitive_tag_keys": ["Team"]})
+    with refused("AccessDenied"):
+        world.chain(transitive)
 
 
 @pytest.mark.lengthy

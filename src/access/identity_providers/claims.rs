@@ -1,18 +1,14 @@
-//! The translation of a token's claims into condition keys, session tags, policy names and the name
-//! of a session.
+//! The translation of a token's claims into condition keys and the name of a session.
 
 use std::collections::BTreeMap;
 
 use ring::digest::{SHA256, digest};
 use serde_json::Value;
 
-use quorate_registry::identities::limits::TAGS_MAX;
 use quorate_registry::identities::{ALL_ABSENT_KEYS, UNKNOWN_KEYS};
 
-use super::oidc::{Claims, TokenError, texts};
+use super::oidc::{Claims, is_structured, texts};
 
-/// The claim that carries session tags, as in AWS STS.
-const TAGS_CLAIM: &str = "https://aws.amazon.com/tags";
 /// Maximum length of a session's name, in bytes.
 const NAME_BYTES_MAX: usize = 64;
 /// Number of bytes of a hash that keep the names of different subjects distinct.
@@ -25,7 +21,11 @@ pub(super) type Values = BTreeMap<String, Vec<String>>;
 /// client ID that was accepted.
 pub(super) fn by_condition_name(claims: &Claims, audience: &str) -> Values {
     let mut values = Values::new();
-    for (name, texts) in claims.flattened() {
+    for (name, value) in claims.flattened() {
+        let texts = texts(value);
+        if texts.is_empty() || is_structured(value) {
+            continue;
+        }
         // A claim such as `SUB` must not replace `sub`.
         let lowercase = name.to_ascii_lowercase();
         if lowercase == name || claims.get(&lowercase).is_none() {
@@ -36,18 +36,28 @@ pub(super) fn by_condition_name(claims: &Claims, audience: &str) -> Values {
     values
 }
 
-/// Returns the lowercase condition keys of the claims that the issuer replaced with a reference to
-/// another server (OpenID Connect Core, section 5.6.2). A node never follows such a reference.
-pub(super) fn distributed_keys(claims: &Claims, prefix: &str) -> Vec<String> {
-    let names = claims.get("_claim_names").and_then(Value::as_object).into_iter().flatten();
-    names.map(|(name, _)| format!("{prefix}:{name}").to_ascii_lowercase()).collect()
+/// Returns the claims that the issuer replaced with a reference to another server (OpenID Connect
+/// Core, section 5.6.2). A node never follows such a reference.
+pub(super) fn distributed(claims: &Claims) -> impl Iterator<Item = &String> {
+    let names = claims.get("_claim_names").and_then(Value::as_object);
+    names.into_iter().flat_map(|names| names.keys())
+}
+
+/// Returns the lowercase condition keys of the claims that the user has, but whose values are
+/// missing from the token or are not text.
+pub(super) fn unknown_keys(claims: &Claims, prefix: &str) -> Vec<String> {
+    let structured = claims.flattened().into_iter().filter(|(_, value)| is_structured(value));
+    // Entra ID sends this claim in place of a long list of groups.
+    let groups = claims.get("hasgroups").map(|_| "groups".to_owned());
+    let names = distributed(claims).cloned().chain(structured.map(|(name, _)| name)).chain(groups);
+    names.map(|name| format!("{prefix}:{name}").to_ascii_lowercase()).collect()
 }
 
 /// Returns all claims as condition keys with the prefix `jwt`, and lists those that are unknown.
 pub(super) fn session_values(claims: &Claims, audience: &str) -> Values {
     let named = by_condition_name(claims, audience).into_iter();
     let mut values: Values = named.map(|(name, texts)| (format!("jwt:{name}"), texts)).collect();
-    let mut unknown = distributed_keys(claims, "jwt");
+    let mut unknown = unknown_keys(claims, "jwt");
     unknown.extend(claims.is_incomplete.then(|| ALL_ABSENT_KEYS.to_owned()));
     if !unknown.is_empty() {
         values.insert(UNKNOWN_KEYS.to_owned(), unknown);
@@ -59,33 +69,6 @@ pub(super) fn session_values(claims: &Claims, audience: &str) -> Values {
 pub(super) fn select(claims: &Values, prefix: &str, names: &[&str]) -> Values {
     let selected = claims.iter().filter(|(name, _)| names.contains(&name.as_str()));
     selected.map(|(name, values)| (format!("{prefix}:{name}"), values.clone())).collect()
-}
-
-/// Returns the session tags of a token. Keycloak wraps the claim's object in a list.
-pub(super) fn session_tags(claims: &Claims) -> Result<Values, TokenError> {
-    let objects: &[Value] = match claims.get(TAGS_CLAIM) {
-        None => &[],
-        Some(Value::Array(items)) => items,
-        Some(object) => std::slice::from_ref(object),
-    };
-    let mut tags = Values::new();
-    for object in objects {
-        let members = object["principal_tags"].as_object().ok_or(TokenError::Claim(TAGS_CLAIM))?;
-        tags.extend(members.iter().map(|(key, values)| (key.clone(), texts(values))));
-    }
-    match tags.len() <= TAGS_MAX && tags.values().all(|values| !values.is_empty()) {
-        true => Ok(tags),
-        false => Err(TokenError::Claim(TAGS_CLAIM)),
-    }
-}
-
-/// Returns the names in a claim that is a list, or a string of names that are separated by commas.
-/// The items of a list are not split, so a group named `a,b` does not grant the policy `b`.
-pub(super) fn policy_names(claims: &Claims, claim: &str) -> Vec<String> {
-    match claims.get(claim) {
-        Some(Value::String(names)) => names.split(',').map(|it| it.trim().to_owned()).collect(),
-        _ => claims.values(claim),
-    }
 }
 
 /// Returns the name under which the console shows a user.

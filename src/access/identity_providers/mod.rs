@@ -8,6 +8,7 @@
 //! 3. Only the node's configuration can make a claim name policies or identify an operator.
 //! 4. Unauthenticated requests cause a bounded number of requests to an identity provider.
 //! 5. Tokens, passwords and client secrets never appear in logs or errors.
+//! 6. A restriction from a provider applies to the session, or the sign-in fails.
 
 pub mod ldap;
 pub mod oidc;
@@ -15,7 +16,9 @@ pub mod oidc;
 mod claims;
 mod error;
 mod placeholder;
+mod policy_names;
 mod providers;
+mod session_tags;
 mod sessions;
 
 pub use error::FederationError;

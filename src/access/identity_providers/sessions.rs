@@ -4,7 +4,6 @@
 //! claim or the LDAP settings name. The name of a session without a role always derives from the
 //! verified identity, because policies can refer to that name.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 use prometheus::IntCounterVec;
@@ -26,7 +25,9 @@ use super::error::FederationError;
 use super::ldap::LdapUser;
 use super::oidc::{self, Callback, Claims, PolicyClaim};
 use super::placeholder::names_existing_role;
+use super::policy_names;
 use super::providers::{ConsoleSignOn, Federation};
+use super::session_tags::SessionTags;
 
 const ASSUME_ACTION: &str = "sts:AssumeRoleWithWebIdentity";
 const TAG_ACTION: &str = "sts:TagSession";
@@ -180,21 +181,21 @@ impl SignIn<'_> {
         let role = role.ok_or_else(untrusted)?;
 
         let (values, tags) =
-            (claims::by_condition_name(claims, &audience), claims::session_tags(claims)?);
+            (claims::by_condition_name(claims, &audience), SessionTags::of(claims)?);
         let call = self.call.clone().with("sts:RoleSessionName", request.session_name);
         let call = call.with_resource_account(&account.owner().0);
         let call = with_values(call.with_resource_tags(&role.tags), provider.name(), ':', &values);
         let call = with_values(call, "jwt", ':', &values);
-        let unknown = [provider.name(), "jwt"].map(|it| claims::distributed_keys(claims, it));
+        let unknown = [provider.name(), "jwt"].map(|it| claims::unknown_keys(claims, it));
         let call = unknown.iter().flatten().fold(call, |call, key| call.with(UNKNOWN_KEYS, key));
-        let call = tags.keys().fold(call, |call, key| call.with("aws:TagKeys", key));
-        let call = with_values(call, "aws:RequestTag", '/', &tags);
+        let call = tags.values.keys().fold(call, |call, key| call.with("aws:TagKeys", key));
+        let call = with_values(call, "aws:RequestTag", '/', &tags.values);
         let provider_arn = account.provider_arn(provider);
         let trusts = |action: &str| account.trusts_provider(role, &provider_arn, action, &call);
         if !trusts(ASSUME_ACTION) {
             return Err(untrusted());
         }
-        if !tags.is_empty() && !trusts(TAG_ACTION) {
+        if !tags.values.is_empty() && !trusts(TAG_ACTION) {
             return Err(denied(
                 "the token has session tags, so the role must allow sts:TagSession",
             ));
@@ -203,8 +204,7 @@ impl SignIn<'_> {
         let mut kept = claims::select(&values, provider.name(), &ROLE_CLAIMS);
         kept.extend(claims::session_values(claims, &audience));
         kept.insert("aws:FederatedProvider".to_owned(), vec![provider_arn]);
-        // The tags are passed as condition values, because a tag in a token can have several values.
-        kept.extend(tags.into_iter().map(|(key, it)| (format!("aws:PrincipalTag/{key}"), it)));
+        kept.extend(tags.into_session_values());
         let subject = SessionSubject::Role { account: &account, role, caller: None };
         let credentials = self.issue(subject, request.session_name, kept)?;
         Ok(WebSession { credentials, account: account.owner().clone(), audience })
@@ -258,12 +258,14 @@ impl SignIn<'_> {
         audience: String,
     ) -> Result<WebSession, FederationError> {
         let account = self.configured_account(&rules.account)?;
-        let policies = existing_policies(&account, claims::policy_names(claims, &rules.claim))?;
+        let named = claims.get(&rules.claim).map(|claim| policy_names::claimed(&account, claim));
+        let policies = named.transpose()?.unwrap_or_default();
         if policies.is_empty() {
             let claim = &rules.claim;
             return Err(denied(format!("the token's '{claim}' claim names no policy that exists")));
         }
-        let kept = claims::session_values(claims, &audience);
+        let mut kept = claims::session_values(claims, &audience);
+        kept.extend(SessionTags::of(claims)?.into_session_values());
         let subject = SessionSubject::External { account: &account, policies: &policies };
         let credentials = self.issue(subject, &claims::session_name(&claims.subject), kept)?;
         Ok(WebSession { credentials, account: account.owner().clone(), audience })
@@ -282,35 +284,6 @@ fn with_values(
         call = texts.iter().fold(call, |call, text| call.with(&key, text));
     }
     call
-}
-
-/// Returns the distinct names that refer to a policy of the account. The other names are dropped,
-/// because a claim often lists groups that have nothing to do with storage. Letter case must match,
-/// because `ConsoleAdmin` and `consoleAdmin` can be different groups at the issuer.
-fn existing_policies(
-    account: &Account,
-    names: Vec<String>,
-) -> Result<Vec<String>, FederationError> {
-    let (names, mut existing) = (BTreeSet::from_iter(names), Vec::new());
-    for name in &names {
-        let Ok(policy) = account.policy_by_name(name) else { continue };
-        if policy.name == *name {
-            existing.push(name.clone());
-        } else if !names.contains(&policy.name) && has_denial(&policy.document()) {
-            return Err(denied(format!(
-                "the token names the policy '{}' as '{name}', and that policy restricts access; \
-                 use the same letter case for both names",
-                policy.name
-            )));
-        }
-    }
-    Ok(existing)
-}
-
-fn has_denial(policy: &IdentityPolicy) -> bool {
-    // Serializing the document again removes its white space and escapes.
-    let document = serde_json::from_str::<serde_json::Value>(policy.text());
-    document.map_or(true, |it| it.to_string().to_lowercase().contains(r#""effect":"deny""#))
 }
 
 impl Federation {

@@ -21,6 +21,8 @@ use super::sessions::{Session, StoredSubject};
 pub const UNKNOWN_KEYS: &str = "unknown";
 /// The item of [`UNKNOWN_KEYS`] that stands for every provider key that the session lacks.
 pub const ALL_ABSENT_KEYS: &str = "*";
+/// The entry of a session's values that lists its transitive tags. It is not a valid condition key.
+pub const TRANSITIVE_TAGS: &str = "transitive";
 
 /// The keys that identify a person. A token always has them, because revocations refer to them.
 pub(super) const PERSON_KEYS: [&str; 5] =

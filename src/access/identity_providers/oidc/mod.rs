@@ -14,8 +14,8 @@ pub use code_flow::{Authorization, Callback, ClientSettings, CodeFlow};
 pub use discovery::{IssuerSettings, Origin, PolicyClaim, UserInfoSource};
 pub(super) use issuer::verify;
 pub use issuer::{FetchError, Fetcher, Issuer, TokenRequest};
-pub(super) use token::texts;
 pub(crate) use token::{Claims, TokenError};
+pub(super) use token::{is_structured, texts};
 
 #[cfg(test)]
 #[path = "../../../../tests/fuzz/oidc.rs"]

@@ -37,6 +37,8 @@ pub enum TokenError {
     LogoutToken,
     #[error("the token's '{0}' claim is missing or invalid")]
     Claim(&'static str),
+    #[error("the token's policy claim must be a string or a list of strings")]
+    PolicyClaim,
     #[error("the token's issuer is not listed in oidc.issuers of the node configuration")]
     UnknownIssuer,
     #[error("no signing key of the issuer matches the token's signature")]
@@ -166,7 +168,18 @@ pub(in crate::identity_providers) fn texts(value: &Value) -> Vec<String> {
     }
 }
 
+/// Returns whether [`texts`] omits a part of the value.
+pub(in crate::identity_providers) fn is_structured(value: &Value) -> bool {
+    let mut items = value.as_array().into_iter().flatten();
+    value.is_object() || items.any(|item| item.is_object() || item.is_array())
+}
+
 impl Claims {
+    /// Returns the outermost claims by name.
+    pub(crate) const fn outermost(&self) -> &Map<String, Value> {
+        &self.all
+    }
+
     /// Returns a claim. If no claim has this exact name, dots in the name select nested members, as
     /// in `realm_access.roles`.
     pub(crate) fn get(&self, name: &str) -> Option<&Value> {
@@ -181,9 +194,9 @@ impl Claims {
         self.get(name).map(texts).unwrap_or_default()
     }
 
-    /// Returns the name and the values of every claim that has a value, outermost first. The members
-    /// of an object have dotted names.
-    pub(crate) fn flattened(&self) -> Vec<(String, Vec<String>)> {
+    /// Returns the name and the value of every claim, outermost first. The members of an object have
+    /// dotted names.
+    pub(crate) fn flattened(&self) -> Vec<(String, &Value)> {
         let mut pending: VecDeque<_> =
             self.all.iter().map(|(name, it)| (name.clone(), it)).collect();
         let mut found = Vec::new();
@@ -192,10 +205,9 @@ impl Claims {
                 Some(members) => {
                     pending.extend(members.iter().map(|(name, it)| (format!("{path}.{name}"), it)));
                 }
-                None => found.push((path, texts(value))),
+                None => found.push((path, value)),
             }
         }
-        found.retain(|(_, values)| !values.is_empty());
         found
     }
 
