@@ -72,6 +72,24 @@ pub fn is_valid_dn(dn: &str) -> bool {
     })
 }
 
+/// Splits a list of distinguished names at its semicolons, as MinIO does. A text without a comma is
+/// one name, because RFC 2253 also allows semicolons between the components of a name.
+#[must_use]
+pub fn split_dn_list(list: &str) -> Vec<&str> {
+    if split(list, ",").count() == 1 {
+        return vec![list];
+    }
+    split(list, ";").map(str::trim).filter(|dn| !dn.is_empty()).collect()
+}
+
+/// Returns whether the subtree `base` can contain `dn`. The empty base, and a base in a server's own
+/// syntax such as `<GUID=...>`, can contain every name.
+#[must_use]
+pub fn may_contain(base: &str, dn: &str) -> bool {
+    let with_separator = |name: &str| format!(",{}", normalize_dn(name));
+    !is_valid_dn(base) || with_separator(dn).ends_with(&with_separator(base))
+}
+
 /// Returns the form in which a condition compares a value of `key`, whether the value comes from
 /// the policy or from the request.
 #[must_use]
@@ -134,7 +152,15 @@ fn unescape(text: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::{is_valid_dn, normalize_dn};
+    use super::{is_valid_dn, may_contain, normalize_dn, split_dn_list};
+
+    #[test]
+    fn bases_are_split_and_compared_by_component() {
+        assert_eq!(split_dn_list(r"ou=a\;b,dc=x; dc=y;"), [r"ou=a\;b,dc=x", "dc=y"]);
+        assert_eq!(split_dn_list("ou=a;dc=x"), ["ou=a;dc=x"]);
+        assert!(may_contain("OU=a, dc=x", "cn=b,ou=a,dc=x") && may_contain("", "dc=x"));
+        assert!(!may_contain("ou=a,dc=x", r"cn=b\,ou=a,dc=x"));
+    }
 
     #[test]
     fn spellings_of_one_name_have_one_normal_form() {

@@ -70,12 +70,12 @@ class SigningKey:
         return bytes(schemes[self.algorithm[:2]](self.private).sign(HASHES[self.algorithm[2:]].new(message)))
 
 
-def certificates(folder: pathlib.Path) -> Certificates:
-    """Creates a CA and a certificate for 127.0.0.1. Returns the paths of the CA, the certificate and its key."""
+def certificates(folder: pathlib.Path, name: str = "IP:127.0.0.1") -> Certificates:
+    """Creates a CA and a certificate for `name`. Returns the paths of the CA, the certificate and its key."""
     ca, ca_key, certificate, key = (folder / name for name in ("ca.pem", "ca.key", "server.pem", "server.key"))
     request = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
     run([*request, "-subj", "/CN=test CA", "-keyout", ca_key, "-out", ca])
-    extensions = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"]
+    extensions = ["-addext", f"subjectAltName={name}", "-addext", "basicConstraints=CA:FALSE"]
     signer = ["-CA", ca, "-CAkey", ca_key]
     run([*request, "-subj", "/CN=127.0.0.1", *extensions, *signer, "-keyout", key, "-out", certificate])
     return ca, certificate, key

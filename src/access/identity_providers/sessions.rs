@@ -233,7 +233,7 @@ impl SignIn<'_> {
         account: &Account,
         user: LdapUser,
     ) -> Result<SessionCredentials, FederationError> {
-        let LdapUser { dn, names, groups, policies } = user;
+        let LdapUser { dn, names, groups, policies, possible_policies } = user;
         if policies.is_empty() {
             return Err(denied("ldap.policies gives this user no policy"));
         }
@@ -242,6 +242,14 @@ impl SignIn<'_> {
             return Err(denied(format!(
                 "ldap.policies gives this user the policy '{missing}', which does not exist; \
                  create the policy or remove it from ldap.policies"
+            )));
+        }
+        let possible = possible_policies.iter().map(String::as_str);
+        if let Some(name) = policy_names::omitted_restriction(account, &policies, possible) {
+            return Err(denied(format!(
+                "ldap.policies maps the restricting policy '{name}' to a name outside the base DNs, \
+                 or to a group that only this user's gidNumber refers to; extend the base DNs, or \
+                 list the user in the group"
             )));
         }
         let name = claims::session_name(names.first().unwrap_or(&dn));

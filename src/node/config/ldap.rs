@@ -27,11 +27,11 @@ pub struct Ldap {
     pub bind_password: Option<Secret>,
     /// A file that contains that password.
     pub bind_password_file: Option<PathBuf>,
-    /// The subtree that contains the users.
+    /// The subtrees of the users, separated by semicolons.
     pub user_base_dn: Option<String>,
     /// The filter that finds a user. `%s` stands for the user name.
     pub user_filter: String,
-    /// The subtree that contains the groups. Without it, groups are not read.
+    /// The subtrees of the groups, separated by semicolons. Without it, groups are not read.
     pub group_base_dn: Option<String>,
     /// The filter that finds a user's groups. `%d` stands for the user's distinguished name.
     pub group_filter: String,

@@ -1,12 +1,13 @@
 //! TCP and TLS connections to the LDAP server.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Context as _;
 use async_trait::async_trait;
 use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio_rustls::TlsConnector;
 
 use crate::config::HostPort;
@@ -32,8 +33,12 @@ impl TcpConnector {
 
 #[async_trait]
 impl LdapConnector for TcpConnector {
-    async fn connect(&self) -> io::Result<Box<dyn LdapStream>> {
-        let stream = TcpStream::connect((self.address.host.as_str(), self.address.port)).await?;
+    async fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
+        Ok(lookup_host((self.address.host.as_str(), self.address.port)).await?.collect())
+    }
+
+    async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn LdapStream>> {
+        let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         Ok(Box::new(stream))
     }

@@ -1,5 +1,5 @@
 //! An LDAPv3 connection (RFC 4511) with the three operations that a sign-in needs: StartTLS, simple
-//! bind, and a search that returns distinguished names and one attribute.
+//! bind, and a search that returns distinguished names and a few attributes.
 //!
 //! The `ldap3` crate (0.12.1) is not used, because a faulty server could crash the node:
 //! - Its decoder buffers a message of any declared length, and queues search results without limit.
@@ -8,6 +8,7 @@
 //!   not UTF-8.
 
 use std::io;
+use std::net::SocketAddr;
 
 use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -17,6 +18,7 @@ use super::ber::{
     integer, string,
 };
 use super::filter::InvalidFilter;
+use super::primary_group::PrimaryGroup;
 
 /// Maximum size of one message from the server, in bytes.
 const MESSAGE_BYTES_MAX: usize = 16 << 10;
@@ -48,8 +50,11 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> LdapStream for T {}
 /// The network access to the configured LDAP server.
 #[async_trait]
 pub trait LdapConnector: Send + Sync + 'static {
-    /// Opens an unencrypted connection.
-    async fn connect(&self) -> io::Result<Box<dyn LdapStream>>;
+    /// Returns the addresses of the server's name.
+    async fn resolve(&self) -> io::Result<Vec<SocketAddr>>;
+
+    /// Opens an unencrypted connection to one of these addresses.
+    async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn LdapStream>>;
 
     /// Performs the TLS handshake, and verifies the server's certificate.
     async fn encrypt(&self, stream: Box<dyn LdapStream>) -> io::Result<Box<dyn LdapStream>>;
@@ -75,6 +80,10 @@ pub(super) enum LdapError {
     Protocol,
     #[error("the search matched too many entries")]
     TooManyEntries,
+    #[error("ldap.bind_dn cannot read a user's objectSid or primary group")]
+    PrimaryGroup,
+    #[error("ldap.policies maps '{0}', which is outside ldap.user_base_dn and ldap.group_base_dn")]
+    OutsideBases(String),
     #[error("{operation} failed with LDAP result code {code} {diagnostic:?}")]
     Rejected { operation: &'static str, code: u32, diagnostic: String },
     #[error(transparent)]
@@ -82,23 +91,28 @@ pub(super) enum LdapError {
 }
 
 /// An entry that a search found.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) dn: String,
     /// The text values of the requested attribute, which the server may return under another name.
     pub(super) values: Vec<String>,
+    pub(super) primary_group: PrimaryGroup,
 }
 
 fn parse_entry(mut fields: Reader<'_>) -> Option<Entry> {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).ok();
-    let mut entry = Entry { dn: text(fields.tagged(OCTET_STRING)?)?, values: Vec::new() };
+    let mut entry = Entry { dn: text(fields.tagged(OCTET_STRING)?)?, ..Entry::default() };
     let mut attributes = Reader(fields.tagged(SEQUENCE)?);
     while !attributes.0.is_empty() {
         let mut attribute = Reader(attributes.tagged(SEQUENCE)?);
-        let _name = attribute.tagged(OCTET_STRING)?;
+        let name = attribute.tagged(OCTET_STRING)?;
         let mut values = Reader(attribute.tagged(SET)?);
         while !values.0.is_empty() {
-            entry.values.extend(text(values.tagged(OCTET_STRING)?));
+            let value = values.tagged(OCTET_STRING)?;
+            match entry.primary_group.field(name) {
+                Some(field) => *field = value.to_vec(),
+                None => entry.values.extend(text(value)),
+            }
         }
     }
     Some(entry)
@@ -173,9 +187,10 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) async fn open(
         connector: &dyn LdapConnector,
+        address: SocketAddr,
         transport: LdapTransport,
     ) -> Result<Self, LdapError> {
-        let mut plain = Self { stream: connector.connect().await?, message_id: 0 };
+        let mut plain = Self { stream: connector.connect(address).await?, message_id: 0 };
         if transport == LdapTransport::StartTls {
             let name = element(0x80, START_TLS.as_bytes());
             plain.send(element(EXTENDED_REQUEST, &name)).await?;
@@ -211,8 +226,8 @@ impl Connection {
         outcome(self.receive().await?, BIND_RESPONSE, operation)
     }
 
-    /// Returns the entries below `base` that match an encoded filter, with the values of `attribute`.
-    /// The search fails if more than `limit` entries match.
+    /// Returns the entries below `base` that match an encoded filter, with the values of `attribute`
+    /// and their primary groups. The search fails if more than `limit` entries match.
     pub(super) async fn search(
         &mut self,
         operation: &'static str,
@@ -223,7 +238,10 @@ impl Connection {
         let (whole_subtree, never_dereference) =
             (element(ENUMERATED, &[2]), element(ENUMERATED, &[0]));
         let (no_time_limit, types_only) = (integer(0), element(BOOLEAN, &[0]));
-        let attributes = constructed(SEQUENCE, &[string(attribute)]);
+        let mut attributes = vec![string(attribute)];
+        if attribute != NO_ATTRIBUTE {
+            attributes.extend(PrimaryGroup::ATTRIBUTES.map(string));
+        }
         let fields = [
             string(base),
             whole_subtree,
@@ -232,7 +250,7 @@ impl Connection {
             no_time_limit,
             types_only,
             filter,
-            attributes,
+            constructed(SEQUENCE, &attributes),
         ];
         self.send(constructed(SEARCH_REQUEST, &fields)).await?;
         let mut found = Vec::new();

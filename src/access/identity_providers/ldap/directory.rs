@@ -8,30 +8,39 @@
 //! 3. A user whose groups cannot be listed completely is not signed in, because a missing group may
 //!    have a policy that denies access.
 //! 4. A user's names, groups and policies do not depend on the name that the user entered.
+//! 5. A lookup tries every address of the server, but a user's password goes to only one of them, so
+//!    a wrong password counts once toward the directory's lockout.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use prometheus::IntGauge;
 use tokio::sync::Semaphore;
 
 use crate::identity_providers::error::FederationError;
 use quorate_base::env::{Clock, Monotonic, deadline_in, log, metrics, timeout_at};
-use quorate_registry::ldap_names::normalize_dn;
+use quorate_registry::ldap_names::{is_valid_dn, normalize_dn, split_dn_list};
 
 use super::connection::{Connection, Entry, LdapConnector, LdapError, LdapTransport, NO_ATTRIBUTE};
 use super::failures::Failures;
-use super::filter::{self, Placeholders};
+use super::search::Search;
 use super::user_names::NameAttribute;
 
 /// Time limit for one sign-in, including the wait for a free connection.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of concurrent sign-ins, each of which has its own connection.
 const CONNECTIONS_MAX: usize = 8;
-/// Maximum number of groups of one user.
-const GROUPS_MAX: u16 = 1_000;
+/// The time within which a lookup starts at all addresses of the server, unless one succeeds.
+const FAILOVER_WINDOW: Duration = Duration::from_secs(5);
+/// The name that the health check looks up.
+const CHECK_NAME: &str = "quorate-health-check";
 /// Maximum number of names of one user. Each name costs up to two searches.
 const NAMES_MAX: usize = 64;
 /// Maximum length of a user name or a password, in bytes.
@@ -46,17 +55,9 @@ const SERVER_FAULTS: [u32; 2] = [51, 52];
 static SERVER_UP: LazyLock<IntGauge> = LazyLock::new(|| {
     metrics::gauge(
         "quorate_ldap_up",
-        "1 if the last check of the LDAP server, with a bind and a search, succeeded, otherwise 0.",
+        "1 if the last check of the LDAP server, including its searches, succeeded, otherwise 0.",
     )
 });
-
-/// A subtree and the filter that selects entries in it.
-pub struct Search {
-    /// The distinguished name of the subtree.
-    pub base: String,
-    /// The filter, with placeholders.
-    pub filter: String,
-}
 
 /// The operator's settings for the directory.
 pub struct LdapSettings {
@@ -84,12 +85,35 @@ pub(in crate::identity_providers) struct LdapUser {
     pub(in crate::identity_providers) groups: Vec<String>,
     /// The names of the policies of the user and the user's groups.
     pub(in crate::identity_providers) policies: Vec<String>,
+    /// The policies of the mappings that may or may not apply to the user. They grant nothing.
+    pub(in crate::identity_providers) possible_policies: Vec<String>,
+}
+
+/// The part of a sign-in that precedes the check of the password.
+struct Lookup<'a> {
+    username: &'a str,
+    /// Whether any server has found the user's entry.
+    is_known: AtomicBool,
+}
+
+/// The result of a [`Lookup`].
+enum LookupOutcome {
+    Unknown,
+    LockedOut,
+    /// The entry exists. `user` is `None` if the entry has no usable name.
+    Found {
+        dn: String,
+        user: Option<LdapUser>,
+    },
 }
 
 #[derive(Default)]
 struct Health {
     checked: Option<Monotonic>,
     fault: Option<String>,
+    /// The last existing user whose sign-in failed because of the server. Checks repeat that lookup,
+    /// because a search can fail only for users who have groups.
+    failed_user: Option<String>,
 }
 
 /// The configured LDAP directory.
@@ -98,6 +122,8 @@ pub struct LdapDirectory {
     connector: Arc<dyn LdapConnector>,
     clock: Arc<dyn Clock>,
     connections: Semaphore,
+    /// The address that completed the last lookup, which the next lookup tries first.
+    preferred: Mutex<Option<SocketAddr>>,
     /// Failures by distinguished name, so that other spellings of a name share one count.
     known_failures: Mutex<Failures>,
     /// Failures of unknown names. They are separate so that they cannot evict those of real users.
@@ -120,12 +146,6 @@ fn unusable_name() -> FederationError {
     ))
 }
 
-impl Search {
-    fn encode(&self, values: Placeholders<'_>) -> Result<(&str, Vec<u8>), LdapError> {
-        Ok((self.base.as_str(), filter::encode(&self.filter, values)?))
-    }
-}
-
 impl LdapDirectory {
     /// Creates the client without connecting to the server.
     pub fn new(
@@ -138,116 +158,134 @@ impl LdapDirectory {
             connector,
             clock,
             connections: Semaphore::new(CONNECTIONS_MAX),
+            preferred: Mutex::default(),
             known_failures: Mutex::default(),
             unknown_failures: Mutex::default(),
             health: Mutex::default(),
         }
     }
 
-    /// Opens a connection that has the rights of the lookup account.
-    async fn connect(&self) -> Result<Connection, LdapError> {
-        let mut connection = Connection::open(&*self.connector, self.settings.transport).await?;
+    /// Runs a lookup at the first address that completes it. The next address starts when an attempt
+    /// fails or is slow, and a slow attempt continues.
+    async fn look_up(&self, lookup: &Lookup<'_>) -> Result<(Connection, LookupOutcome), LdapError> {
+        let mut addresses = self.connector.resolve().await?;
+        let preferred = *self.preferred.lock();
+        addresses.sort_by_key(|address| Some(*address) != preferred);
+        let pause = FAILOVER_WINDOW / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
+        let (mut addresses, mut attempts) = (addresses.into_iter(), FuturesUnordered::new());
+        let mut failure = LdapError::Io(io::ErrorKind::AddrNotAvailable.into());
+        loop {
+            if let Some(address) = addresses.next() {
+                attempts.push(self.look_up_at(address, lookup));
+            }
+            match timeout_at(&*self.clock, deadline_in(&*self.clock, pause), attempts.next()).await
+            {
+                Some(Some(Ok(result))) => return Ok(result),
+                // The response of a server explains more than a failed connection to another one.
+                Some(Some(Err(error))) if matches!(failure, LdapError::Io(_)) => failure = error,
+                Some(None) => return Err(failure),
+                Some(Some(Err(_))) | None => {}
+            }
+        }
+    }
+
+    async fn look_up_at(
+        &self,
+        address: SocketAddr,
+        lookup: &Lookup<'_>,
+    ) -> Result<(Connection, LookupOutcome), LdapError> {
+        let mut connection =
+            Connection::open(&*self.connector, address, self.settings.transport).await?;
         if let Some((dn, password)) = &self.settings.lookup {
             connection.bind("the bind as ldap.bind_dn", dn, password).await?;
         }
-        Ok(connection)
+        let outcome = match self.read_user(&mut connection, lookup.username).await? {
+            None => LookupOutcome::Unknown,
+            Some(entry) if self.is_locked(&entry.dn) => LookupOutcome::LockedOut,
+            Some(entry) => {
+                lookup.is_known.store(true, Ordering::Relaxed);
+                let user = self.describe_user(&mut connection, lookup.username, &entry).await?;
+                LookupOutcome::Found { dn: entry.dn, user }
+            }
+        };
+        *self.preferred.lock() = Some(address);
+        Ok((connection, outcome))
     }
 
-    /// Returns the entry of a user with one attribute. A name that matches several entries counts as
-    /// unknown.
-    async fn find_user(
-        &self,
-        connection: &mut Connection,
-        username: &str,
-        attribute: &str,
-    ) -> Result<Option<Entry>, LdapError> {
-        let search = self.settings.users.encode(Placeholders { username, dn: "" })?;
-        match connection.search("the user search", search, attribute, 1).await {
-            Ok(mut found) => Ok(found.pop().filter(|entry| !entry.dn.is_empty())),
-            Err(LdapError::TooManyEntries) => Ok(None),
-            Err(error) => Err(error),
-        }
+    fn is_locked(&self, dn: &str) -> bool {
+        self.known_failures.lock().is_locked(dn, self.clock.monotonic())
     }
 
-    /// Returns the distinguished name of a user, and the names in the user's entry. Each name is
-    /// followed by its lowercase form, which groups often list instead.
+    /// Returns the entry of a user, with the user's names as its values. Each name is followed by its
+    /// lowercase form, which groups often list instead.
     async fn read_user(
         &self,
         connection: &mut Connection,
         username: &str,
-    ) -> Result<Option<(String, Vec<String>)>, LdapError> {
-        let (mut dn, mut names) = (None::<String>, Vec::new());
+    ) -> Result<Option<Entry>, LdapError> {
+        let (mut user, mut names) = (None::<Entry>, Vec::new());
         for attribute in NameAttribute::all_in(&self.settings.users.filter) {
-            let entry = self.find_user(connection, username, &attribute.name).await?;
-            let entry = entry.filter(|entry| dn.as_ref().is_none_or(|dn| *dn == entry.dn));
+            let entry =
+                self.settings.users.find_user(connection, username, &attribute.name).await?;
+            let entry = entry.filter(|entry| user.as_ref().is_none_or(|user| user.dn == entry.dn));
             let Some(entry) = entry else { return Ok(None) };
             let found = entry.values.iter().filter_map(|value| attribute.user_name(value));
             names.extend(found.flat_map(|name| [name.to_owned(), name.to_ascii_lowercase()]));
-            dn = Some(entry.dn);
+            user = Some(entry);
         }
-        Ok(dn.map(|dn| (dn, distinct(names))))
+        Ok(user.map(|entry| Entry { values: distinct(names), ..entry }))
     }
 
     /// Reads the names and the groups of the user whom `entered` has found. Returns `None` if the user
-    /// has no usable primary name. A further name that also matches another entry is skipped, because
-    /// users who can edit their own entry must not obtain the groups of others.
+    /// has no usable primary name.
+    ///
+    /// Users who can edit their own entry must not obtain the groups of others. A further name that
+    /// also matches another entry is therefore skipped, and `gidNumber` grants nothing.
     async fn describe_user(
         &self,
         connection: &mut Connection,
         entered: &str,
-        dn: &str,
-        candidates: Vec<String>,
+        entry: &Entry,
     ) -> Result<Option<LdapUser>, LdapError> {
-        if !(1..=NAMES_MAX).contains(&candidates.len()) {
+        if !(1..=NAMES_MAX).contains(&entry.values.len()) {
             return Ok(None);
         }
-        let mut names = Vec::new();
-        for name in candidates {
+        let (users, mut names) = (&self.settings.users, Vec::new());
+        for name in &entry.values {
             let is_own = name == entered
-                || self
-                    .find_user(connection, &name, NO_ATTRIBUTE)
+                || users
+                    .find_user(connection, name, NO_ATTRIBUTE)
                     .await?
-                    .is_some_and(|it| it.dn == dn);
+                    .is_some_and(|it| it.dn == entry.dn);
             if is_own {
-                names.push(name);
+                names.push(name.clone());
             } else if names.is_empty() {
                 return Ok(None);
             }
         }
-        let groups = self.groups_of(connection, dn, &names).await?;
-        let names = distinct(names.iter().map(|name| name.to_ascii_lowercase()).collect());
+        let (mut groups, mut possible) = (Vec::new(), self.mappings_outside_bases());
+        if let Some(search) = &self.settings.groups {
+            groups = search.groups_of(connection, entry, &names).await?;
+            possible.extend(search.posix_groups_of(connection, entry).await?);
+        }
         Ok(Some(LdapUser {
-            policies: self.policies_of(dn, &groups),
-            dn: dn.to_owned(),
-            names,
+            policies: self.policies_of(groups.iter().chain([&entry.dn])),
+            possible_policies: self.policies_of(possible.iter()),
+            dn: entry.dn.clone(),
+            names: distinct(names.iter().map(|name| name.to_ascii_lowercase()).collect()),
             groups,
         }))
     }
 
-    async fn groups_of(
-        &self,
-        connection: &mut Connection,
-        dn: &str,
-        names: &[String],
-    ) -> Result<Vec<String>, LdapError> {
-        let Some(groups) = &self.settings.groups else { return Ok(Vec::new()) };
-        let searches = if groups.filter.contains("%s") { names.len() } else { 1 };
-        let mut found = BTreeSet::new();
-        for username in names.iter().take(searches) {
-            let search = groups.encode(Placeholders { username, dn })?;
-            let entries =
-                connection.search("the group search", search, NO_ATTRIBUTE, GROUPS_MAX).await?;
-            found.extend(entries.into_iter().map(|entry| entry.dn));
-            if found.len() > usize::from(GROUPS_MAX) {
-                return Err(LdapError::TooManyEntries);
-            }
-        }
-        Ok(found.into_iter().collect())
+    /// Returns the names in `ldap.policies` that no search can find.
+    fn mappings_outside_bases(&self) -> Vec<String> {
+        let LdapSettings { users, groups, policies, .. } = &self.settings;
+        let is_covered = |dn: &str| groups.iter().chain([users]).any(|search| search.covers(dn));
+        policies.keys().filter(|dn| !is_covered(dn)).cloned().collect()
     }
 
-    fn policies_of(&self, dn: &str, groups: &[String]) -> Vec<String> {
-        let names = groups.iter().map(String::as_str).chain([dn]);
-        let names: BTreeSet<String> = names.map(normalize_dn).collect();
+    fn policies_of<'a>(&self, names: impl Iterator<Item = &'a String>) -> Vec<String> {
+        let names: BTreeSet<String> = names.map(String::as_str).map(normalize_dn).collect();
         let mapped =
             self.settings.policies.iter().filter(|(dn, _)| names.contains(&normalize_dn(dn)));
         let policies: BTreeSet<&String> = mapped.flat_map(|(_, policies)| policies).collect();
@@ -268,22 +306,23 @@ impl LdapDirectory {
     /// rejection of the user.
     async fn sign_in(
         &self,
-        username: &str,
+        lookup: &Lookup<'_>,
         password: &str,
     ) -> Result<Result<LdapUser, FederationError>, LdapError> {
         let _permit = self.connections.acquire().await;
-        let mut connection = self.connect().await?;
-        let Some((dn, names)) = self.read_user(&mut connection, username).await? else {
-            connection.close().await;
-            return Ok(Err(self.reject_unknown(username)));
-        };
-        let is_locked = self.known_failures.lock().is_locked(&dn, self.clock.monotonic());
-        if is_locked {
-            connection.close().await;
-            return Ok(Err(FederationError::LockedOut));
-        }
         // The groups are read first, while the connection has the rights of the lookup account.
-        let user = self.describe_user(&mut connection, username, &dn, names).await?;
+        let (mut connection, outcome) = self.look_up(lookup).await?;
+        let (dn, user) = match outcome {
+            LookupOutcome::Found { dn, user } => (dn, user),
+            LookupOutcome::Unknown => {
+                connection.close().await;
+                return Ok(Err(self.reject_unknown(lookup.username)));
+            }
+            LookupOutcome::LockedOut => {
+                connection.close().await;
+                return Ok(Err(FederationError::LockedOut));
+            }
+        };
         // The attempt counts as failed until the server accepts it, so that a client cannot avoid
         // the count by disconnecting.
         self.known_failures.lock().record(&dn, self.clock.monotonic());
@@ -316,18 +355,41 @@ impl LdapDirectory {
                  NUL character"
             )));
         }
+        let lookup = Lookup { username, is_known: AtomicBool::new(false) };
         let deadline = deadline_in(&*self.clock, TIMEOUT);
         let result =
-            timeout_at(&*self.clock, deadline, Box::pin(self.sign_in(username, password))).await;
+            timeout_at(&*self.clock, deadline, Box::pin(self.sign_in(&lookup, password))).await;
         result.unwrap_or(Err(LdapError::Timeout)).unwrap_or_else(|error| {
             log::warn!(%error, "an LDAP sign-in failed because of the server");
             // The next step of the worker checks the server, and reports a persistent fault.
-            self.health.lock().checked = None;
+            let mut health = self.health.lock();
+            health.checked = None;
+            if lookup.is_known.load(Ordering::Relaxed) {
+                health.failed_user = Some(username.to_owned());
+            }
             Err(FederationError::DirectoryUnreachable)
         })
     }
 
-    /// Checks the connection, the lookup account and the user search, if a check is due.
+    /// Runs every step of a sign-in that needs no user's password.
+    async fn check(&self) -> Result<(), LdapError> {
+        let failed_user = self.health.lock().failed_user.clone();
+        let username = failed_user.as_deref().unwrap_or(CHECK_NAME);
+        let lookup = Lookup { username, is_known: AtomicBool::new(false) };
+        let (mut connection, _) = self.look_up(&lookup).await?;
+        if let Some(search) = &self.settings.groups {
+            // A server may reject a search for the groups of an entry that does not exist.
+            let base =
+                split_dn_list(&self.settings.users.base).into_iter().find(|it| is_valid_dn(it));
+            let dn = base.map_or_else(|| format!("cn={CHECK_NAME}"), str::to_owned);
+            let (entry, names) = (Entry { dn, ..Entry::default() }, [CHECK_NAME.to_owned()]);
+            search.groups_of(&mut connection, &entry, &names).await?;
+        }
+        connection.close().await;
+        self.mappings_outside_bases().pop().map_or(Ok(()), |dn| Err(LdapError::OutsideBases(dn)))
+    }
+
+    /// Checks the server and the settings, if a check is due.
     pub(in crate::identity_providers) async fn check_if_due(&self) {
         let is_due = {
             let health = self.health.lock();
@@ -337,12 +399,9 @@ impl LdapDirectory {
         if !is_due {
             return;
         }
-        let check = Box::pin(async {
-            let mut connection = self.connect().await?;
-            self.find_user(&mut connection, "quorate-health-check", NO_ATTRIBUTE).await?;
-            connection.close().await;
-            Ok::<(), LdapError>(())
-        });
+        // A sign-in that fails during the check resets this time, and so requests another check.
+        self.health.lock().checked = Some(self.clock.monotonic());
+        let check = Box::pin(self.check());
         let result = timeout_at(&*self.clock, deadline_in(&*self.clock, TIMEOUT), check).await;
         let fault = result.unwrap_or(Err(LdapError::Timeout)).err().map(|it| it.to_string());
         SERVER_UP.set(i64::from(fault.is_none()));
@@ -350,7 +409,7 @@ impl LdapDirectory {
         if let Some(error) = fault.as_deref().filter(|_| fault != health.fault) {
             log::warn!(error, "a check of the LDAP server failed");
         }
-        *health = Health { checked: Some(self.clock.monotonic()), fault };
+        health.fault = fault;
     }
 
     /// Returns the reason why the last check failed.

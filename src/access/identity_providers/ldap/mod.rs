@@ -5,6 +5,8 @@ mod connection;
 mod directory;
 mod failures;
 mod filter;
+mod primary_group;
+mod search;
 mod user_names;
 
 #[cfg(test)]
@@ -12,8 +14,9 @@ mod tests;
 
 pub use connection::{LdapConnector, LdapStream, LdapTransport};
 pub(super) use directory::LdapUser;
-pub use directory::{LdapDirectory, LdapSettings, Search};
+pub use directory::{LdapDirectory, LdapSettings};
 pub use filter::check_filter;
+pub use search::Search;
 
 #[cfg(test)]
 #[path = "../../../../tests/fuzz/ldap.rs"]

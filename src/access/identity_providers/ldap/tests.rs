@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Cursor};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures_util::FutureExt as _;
 
 use crate::identity_providers::error::FederationError;
 use quorate_base::env::OsClock;
@@ -29,12 +31,24 @@ pub(super) fn entry(id: u16, dn: &str) -> Vec<u8> {
     constructed(SEQUENCE, &[integer(id), constructed(0x64, &[string(dn), element(SEQUENCE, &uid)])])
 }
 
-struct Replay(Vec<u8>);
+/// The responses at each address of the server. An address without responses hangs.
+struct Replay(Vec<Vec<u8>>);
 
 #[async_trait]
 impl LdapConnector for Replay {
-    async fn connect(&self) -> io::Result<Box<dyn LdapStream>> {
-        Ok(Box::new(tokio::io::join(Cursor::new(self.0.clone()), tokio::io::sink())))
+    async fn resolve(&self) -> io::Result<Vec<SocketAddr>> {
+        Ok((0_u16..)
+            .take(self.0.len())
+            .map(|port| SocketAddr::from(([127, 0, 0, 1], port)))
+            .collect())
+    }
+
+    async fn connect(&self, address: SocketAddr) -> io::Result<Box<dyn LdapStream>> {
+        let responses = self.0[usize::from(address.port())].clone();
+        if responses.is_empty() {
+            std::future::pending::<()>().await;
+        }
+        Ok(Box::new(tokio::io::join(Cursor::new(responses), tokio::io::sink())))
     }
 
     async fn encrypt(&self, stream: Box<dyn LdapStream>) -> io::Result<Box<dyn LdapStream>> {
@@ -43,6 +57,10 @@ impl LdapConnector for Replay {
 }
 
 fn directory(responses: &[Vec<u8>]) -> LdapDirectory {
+    directory_at(Replay(vec![responses.concat()]))
+}
+
+fn directory_at(server: Replay) -> LdapDirectory {
     let search = |filter: &str| Search { base: "dc=x".to_owned(), filter: filter.to_owned() };
     let policies = [("CN=Dev, dc=x", "write"), ("uid=ada,dc=x", "own"), ("cn=ops,dc=x", "admin")];
     let settings = LdapSettings {
@@ -53,7 +71,7 @@ fn directory(responses: &[Vec<u8>]) -> LdapDirectory {
         account: String::new(),
         policies: BTreeMap::from(policies.map(|(dn, name)| (dn.to_owned(), vec![name.to_owned()]))),
     };
-    LdapDirectory::new(settings, Arc::new(Replay(responses.concat())), Arc::new(OsClock::new()))
+    LdapDirectory::new(settings, Arc::new(server), Arc::new(OsClock::new()))
 }
 
 /// Returns the responses for a user who is in one group, with the result code of the user's bind.
@@ -115,6 +133,41 @@ async fn a_failed_or_invalid_step_signs_nobody_in() {
         let result = directory(&responses).authenticate("ada", "secret").await;
 
         assert!(matches!(result, Err(FederationError::DirectoryUnreachable)), "{position}");
+    }
+}
+
+#[tokio::test]
+async fn hung_and_failing_addresses_are_skipped_and_the_working_one_is_remembered() {
+    let mut without_groups = responses(0);
+    without_groups[4] = done(3, SEARCH, 52);
+    let mut addresses = vec![Vec::new(), done(1, START_TLS, 52), without_groups.concat()];
+    addresses.resize(50, responses(0).concat());
+    let directory = directory_at(Replay(addresses));
+
+    let first = directory.authenticate("ada", "secret").await.unwrap();
+    let without_waiting = directory.authenticate("ada", "secret").now_or_never();
+
+    assert_eq!(without_waiting.unwrap().unwrap(), first);
+}
+
+#[tokio::test]
+async fn a_wrong_password_goes_to_only_one_address() {
+    let server = Replay(vec![responses(INVALID_CREDENTIALS).concat(), responses(0).concat()]);
+
+    let result = directory_at(server).authenticate("ada", "guess").await;
+
+    assert!(matches!(result, Err(FederationError::WrongPassword)));
+}
+
+#[tokio::test]
+async fn the_health_check_includes_the_group_search() {
+    for code in [0, 32] {
+        let directory =
+            directory(&[done(1, START_TLS, 0), done(2, SEARCH, 0), done(3, SEARCH, code)]);
+
+        directory.check_if_due().await;
+
+        assert_eq!(directory.fault().is_some(), code != 0, "{:?}", directory.fault());
     }
 }
 
