@@ -5,6 +5,7 @@ import datetime
 import http.client
 import http.server
 import json
+import os
 import subprocess
 import threading
 import time
@@ -40,13 +41,15 @@ class Bucket:
         page = self.s3.list_object_versions(Bucket=self.name)
         return {(it["Key"], it["VersionId"]) for it in page["Versions"] + page.get("DeleteMarkers", [])}
 
-    def start(self, *flags: str) -> subprocess.Popen[str]:
+    def start(self, *flags: str, stdin: int = subprocess.DEVNULL) -> subprocess.Popen[str]:
         access, secret = self.node.cluster.key
         variables = clean_environment(
             AWS_ACCESS_KEY_ID=access, AWS_SECRET_ACCESS_KEY=secret, AWS_ENDPOINT_URL=self.node.endpoint, TZ="EST5"
         )
         command = [BINARY, "bucket", "restore", self.name, *flags]
-        return subprocess.Popen(command, env=variables, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        return subprocess.Popen(
+            command, env=variables, stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        )
 
     def restore(self, to: str, *flags: str, code: int = 0) -> Any:
         process = self.start("--to", to, "-o", "json", *flags)
@@ -167,6 +170,43 @@ def test_copies_keep_their_attributes_and_customer_keys_are_reported(new_cluster
     assert s3.head_object(Bucket="attributes", Key="large")["ETag"].endswith('-3"')
     tls = ["--endpoint", node.tls_endpoint, "--ca-file", str(node.certificate)]
     assert versioned.restore(before, *tls, code=1)["unchanged"] == len(bodies)
+
+
+def test_copies_keep_their_storage_class(versioned: Bucket) -> None:
+    classes = ["STANDARD", "GLACIER_IR", "DEEP_ARCHIVE"]
+    for name in classes:
+        versioned.put(name, b"good", StorageClass=name)
+    versioned.node.cli("bucket", "set", versioned.name, "--class", "REDUCED_REDUNDANCY")
+    before = end_second()
+    for name in classes:
+        versioned.delete(name)
+
+    versioned.restore(before)
+
+    for name in classes:
+        headers = versioned.s3.head_object(Bucket=versioned.name, Key=name)["ResponseMetadata"]["HTTPHeaders"]
+        assert headers.get("x-quorate-storage-class", headers.get("x-amz-storage-class", "STANDARD")) == name
+
+
+def test_hiding_most_objects_needs_confirmation(versioned: Bucket) -> None:
+    for key in ("a", "b", "gone"):
+        versioned.put(key, b"good")
+    versioned.delete("gone")
+    versions, mistyped = versioned.versions(), "2016-03-01"
+
+    def answer(text: bytes) -> int:
+        keyboard, terminal = os.openpty()
+        os.write(keyboard, text)
+        process = versioned.start("--to", mistyped, "--delete", "--prefix", "a", stdin=terminal)
+        print(*process.communicate(timeout=120))
+        os.close(keyboard)
+        os.close(terminal)
+        return process.returncode
+
+    assert "would hide 2 objects and leave 0" in versioned.restore(mistyped, "--delete", code=1)
+    assert (answer(b"\n"), versioned.versions()) == (1, versions)
+    assert (answer(b"y\n"), list(versioned.contents())) == (0, ["b"])
+    assert versioned.restore(mistyped, "--delete", "--yes")["deleted"] == 1
 
 
 def test_a_concurrent_write_wins_and_a_killed_restore_resumes(versioned: Bucket) -> None:

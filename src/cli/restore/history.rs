@@ -11,6 +11,13 @@ pub(super) struct History {
     pub(super) past: Option<RemoteVersion>,
 }
 
+impl History {
+    /// Returns the version to restore, or `None` if the key had no object at that time.
+    pub(super) fn source(&self) -> Option<&RemoteVersion> {
+        self.past.as_ref().filter(|version| !version.is_delete_marker)
+    }
+}
+
 /// Adds the next entry of a listing, in which the versions of a key are ordered from new to old.
 /// `time` is in Unix seconds.
 pub(super) fn add(histories: &mut Vec<History>, version: RemoteVersion, time: u64) {

@@ -12,7 +12,7 @@ mod point_in_time;
 mod summary;
 mod writes;
 
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +27,7 @@ use quorate_network::client::s3::{RemoteError, S3Client, S3Request};
 use quorate_network::client::{TransportError, Trust, outbound};
 
 use super::endpoints::parse_endpoint;
+use super::node::confirm;
 use super::report::{Exit, Report};
 use super::signing::SigningArgs;
 use super::table::format_time;
@@ -56,6 +57,9 @@ pub(super) struct RestoreArgs {
     /// Also add delete markers to the keys that have no version from that time
     #[arg(long)]
     delete: bool,
+    /// Skip the confirmation that --delete needs if it hides more objects than it leaves
+    #[arg(short, long)]
+    yes: bool,
     /// Number of keys to restore at once
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u8).range(1..))]
     concurrency: u8,
@@ -107,6 +111,15 @@ pub(super) async fn run(args: &RestoreArgs, output: OutputFormat) -> anyhow::Res
     if !args.dry_run {
         let resume = format!("repeat the command with --to '{to}'");
         show(&format!("Plan for {}\nTo resume after an interruption, {resume}.", summary.counts()));
+        if let Some(danger) = summary.danger().filter(|_| !args.yes) {
+            ensure!(
+                std::io::stdin().is_terminal(),
+                "{danger}, which needs confirmation; nothing was changed\n\
+                 Next: check that {to} is the intended time, and repeat the command with --yes"
+            );
+            show(&format!("Warning: {danger}. Check that {to} is the intended time."));
+            ensure!(confirm()?, "aborted; nothing was changed");
+        }
         let result = restore.scan(Pass::Apply).await;
         summary =
             result.with_context(|| format!("the restore stopped (to resume it, {resume})"))?;
@@ -135,6 +148,8 @@ impl Restore<'_> {
             after = page.next;
             // The versions of the last key may continue on the next page.
             let complete = histories.len().saturating_sub(usize::from(after.is_some()));
+            summary.past_objects +=
+                histories.iter().take(complete).filter_map(History::source).count() as u64;
             let work = histories.drain(..complete).map(|history| self.settle(history, pass));
             let mut results = stream::iter(work).buffered(self.args.concurrency.into());
             while let Some(result) = results.next().await {
@@ -196,7 +211,7 @@ impl Restore<'_> {
 
     async fn restore_key(&self, history: &History, pass: Pass) -> Result<Action, RemoteError> {
         let (client, current) = (&self.client, &history.current);
-        let Some(source) = history.past.as_ref().filter(|it| !it.is_delete_marker) else {
+        let Some(source) = history.source() else {
             return match pass {
                 _ if current.is_delete_marker => Ok(Action::Unchanged),
                 _ if !self.args.delete => Ok(Action::Keep),

@@ -44,6 +44,9 @@ pub(super) struct Summary {
     deleted: u64,
     kept: u64,
     pub(super) failed: u64,
+    /// The number of keys that had an object at the time to restore.
+    #[serde(skip)]
+    pub(super) past_objects: u64,
     changes: Vec<Entry>,
     failures: Vec<Entry>,
 }
@@ -65,6 +68,14 @@ impl Summary {
         if let Some(list) = list.filter(|it| it.len() < LISTED_MAX) {
             list.push(Entry { key, action });
         }
+    }
+
+    /// Returns a warning if the plan hides more objects than it leaves, as a mistyped time does.
+    pub(super) fn danger(&self) -> Option<String> {
+        (self.deleted > self.past_objects).then(|| {
+            let hidden = counted(self.deleted, "object");
+            format!("--delete would hide {hidden} and leave {}", self.past_objects)
+        })
     }
 
     pub(super) fn counts(&self) -> String {

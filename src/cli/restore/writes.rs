@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use http::{HeaderMap, Method};
+use http::{HeaderMap, HeaderValue, Method};
 
 use quorate_network::client::encode_component;
 use quorate_network::client::s3::{RemoteError, RemotePart, RemoteVersion, S3Client, S3Request};
@@ -13,8 +13,11 @@ use super::history::History;
 /// The metadata by which a second run recognizes a restored copy.
 const MARK: &str = "x-amz-meta-quorate-restored";
 const ENCRYPTION: &str = "x-amz-server-side-encryption";
+const CLASS: &str = "x-amz-storage-class";
+/// The header with an archive class, which [`CLASS`] reports as `GLACIER_IR`.
+const ARCHIVE_CLASS: &str = "x-quorate-storage-class";
 /// The prefixes of the headers that a copy takes from its source.
-const PRESERVED: [&str; 10] = [
+const PRESERVED: [&str; 9] = [
     "cache-control",
     "content-disposition",
     "content-encoding",
@@ -23,7 +26,6 @@ const PRESERVED: [&str; 10] = [
     "expires",
     "x-amz-meta-",
     ENCRYPTION,
-    "x-amz-storage-class",
     "x-amz-website-redirect-location",
 ];
 const PARTS_MAX: u64 = 10_000;
@@ -109,6 +111,9 @@ impl VersionCopy<'_> {
                 request.headers.append(name, value.clone());
             }
         }
+        // A response omits `STANDARD`, but a copy without a class gets the bucket's default class.
+        let class = stored.get(ARCHIVE_CLASS).or_else(|| stored.get(CLASS)).cloned();
+        request.headers.insert(CLASS, class.unwrap_or(HeaderValue::from_static("STANDARD")));
         for (name, grantees) in self.grants().await? {
             request = request.header(&name, grantees.join(","));
         }

@@ -195,6 +195,9 @@ impl GetObject {
         reply.headers_mut().insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
         if !record.class.is_standard() {
             reply::set(reply, CLASS_HEADER, record.class.told().name());
+            if record.class.told() != record.class {
+                reply::set(reply, "x-quorate-storage-class", record.class.name());
+            }
         }
         version::add_header(reply, record);
         lock_headers::add_headers(reply, record, permit);
