@@ -37,7 +37,7 @@ impl Search {
     ) -> Result<Option<Entry>, LdapError> {
         let filter = filter::encode(&self.filter, Placeholders { username, dn: "" })?;
         // Overlapping subtrees return the same entry twice.
-        let mut found = BTreeMap::new();
+        let mut found = BTreeMap::<String, Entry>::new();
         for base in split_dn_list(&self.base) {
             match connection.search("the user search", (base, filter.clone()), attribute, 1).await {
                 Ok(entries) => found.extend(entries.into_iter().map(|it| (it.dn.clone(), it))),
