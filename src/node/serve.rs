@@ -212,7 +212,8 @@ impl RunningNode {
         start_background_work(&config, &node)?;
         node.topology.set_rebuild_after(extras.extensions.repair.rebuild_after);
         let peers = Discovery::start(&config, &node, &gossip);
-        let admin_backend = admin_backend(&config, &node, secrets, reloader, peers)?;
+        let traffic = TrafficHistory::start(&node);
+        let admin_backend = admin_backend(&config, &node, secrets, reloader, peers, traffic)?;
         let drain = admin_backend.drain.clone();
         let logs = RequestLogs::start(&config, &node).await?;
         let tls = certificate.map(|certificate| node.certificate.get_or_init(|| certificate));
@@ -456,12 +457,13 @@ fn settings(config: &Config, secrets: &Secrets) -> NodeSettings {
 }
 
 /// Creates the backend of the admin API.
-fn admin_backend(
+pub(super) fn admin_backend(
     config: &Config,
     node: &Arc<Node>,
     secrets: Secrets,
     reloader: Arc<Reloader>,
     peers: Arc<PeerReadiness>,
+    traffic: TrafficHistory,
 ) -> anyhow::Result<Arc<AdminBackend>> {
     let others =
         config.cluster.peers.iter().filter(|peer| Some(*peer) != config.peer.advertise.as_ref());
@@ -472,7 +474,7 @@ fn admin_backend(
         other_peer_count: others.count(),
         is_provisioned: AtomicBool::new(false),
         started: node.environment().clock.monotonic(),
-        traffic: TrafficHistory::start(node),
+        traffic,
         reloader,
         drain: Drain::new(),
         stop_cache: <_>::default(),

@@ -1,19 +1,28 @@
 //! The services that run on top of a started node: its background jobs and its client frontends.
 //! They need no socket, so the simulation runs the same wiring as production.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use anyhow::Context;
 use async_trait::async_trait;
 use axum::body::Body;
 use http::{Request, Response};
 
+use quorate_admin::admin_api::{AdminToken, routes_with};
+use quorate_admin::console::Api;
 use quorate_api::s3::Health;
 use quorate_network::client::outbound::{Connector, HyperConnector, OutboundBody, boxed_body};
-use quorate_network::http::Limits;
+use quorate_network::http::{Limits, router};
 use quorate_sync::bucket_import::Importer;
 use quorate_sync::bucket_replication::Replicator;
 
-use super::config::{Config, Extensions};
+use super::admin::control::AdminBackend;
+use super::admin::traffic::TrafficHistory;
+use super::config::{Config, ExtendedConfig, Extensions};
+use super::peer_readiness::PeerReadiness;
+use super::reloader::Reloader;
+use super::secrets::Secrets;
+use super::serve::admin_backend;
 use super::s3_port::S3Port;
 use super::start::Node;
 use super::vault::VaultClient;
@@ -54,6 +63,36 @@ pub(super) fn start_background_work(config: &Config, node: &Arc<Node>) -> anyhow
 pub struct Services {
     node: Arc<Node>,
     port: Arc<S3Port>,
+    admin: Arc<AdminService>,
+}
+
+/// The admin API of a node that has no listeners.
+struct AdminService {
+    backend: Arc<AdminBackend>,
+    token: AdminToken,
+    /// The router, which the first request builds.
+    api: OnceLock<Api>,
+}
+
+impl AdminService {
+    fn new(node: &Arc<Node>, config: &Config) -> anyhow::Result<Self> {
+        let token = config.admin.token.as_ref().context("admin.token is missing")?;
+        let settings = ExtendedConfig { config: config.clone(), extensions: Extensions::default() };
+        let (secrets, reloader) = (Secrets::of(config, None)?, Reloader::fixed(settings));
+        let peers = Arc::new(PeerReadiness::new(&[], node.environment().clock.monotonic()));
+        // Traffic is not sampled, because all nodes of a process share their metrics.
+        let traffic = TrafficHistory::default();
+        let backend = admin_backend(config, node, secrets, reloader, peers, traffic)?;
+        node.peer_queries.answer_with(&backend);
+        Ok(Self { backend, token: AdminToken::new(token.reveal()), api: OnceLock::new() })
+    }
+
+    fn api(&self) -> &Api {
+        self.api.get_or_init(|| {
+            let (backend, handlers) = (Arc::clone(&self.backend), super::admin::routes::handlers());
+            Api::new(router(routes_with(backend, handlers, self.token.clone())))
+        })
+    }
 }
 
 impl Services {
@@ -74,6 +113,7 @@ impl Services {
         Ok(Self {
             node: Arc::clone(node),
             port: Arc::new(S3Port::new(node, settings, health, federation)),
+            admin: Arc::new(AdminService::new(node, config)?),
         })
     }
 
@@ -85,6 +125,12 @@ impl Services {
     /// Handles a request to the key-value port.
     pub async fn handle_kv(self, request: Request<OutboundBody>) -> Response<OutboundBody> {
         Box::pin(self.port.frontends.handle_kv(request.map(Body::new))).await.map(boxed_body)
+    }
+
+    /// Handles a request to the admin port.
+    #[doc(hidden)]
+    pub async fn handle_admin(self, request: Request<OutboundBody>) -> Response<OutboundBody> {
+        self.admin.api().call(request.map(Body::new)).await.map(boxed_body)
     }
 
     /// Returns the node.
@@ -106,7 +152,7 @@ impl Services {
     }
 }
 
-/// The health checks of a node without an admin backend, which consider only the registry.
+/// The health checks of a node without listeners, which consider only the registry.
 struct RegistryHealth(Arc<Node>);
 
 #[async_trait]
