@@ -21,6 +21,7 @@ mod lifecycle;
 mod long_rows;
 mod members;
 mod network;
+mod operator;
 mod packing;
 mod reencoding;
 mod repair;

@@ -21,9 +21,9 @@ use super::admin::traffic::TrafficHistory;
 use super::config::{Config, ExtendedConfig, Extensions};
 use super::peer_readiness::PeerReadiness;
 use super::reloader::Reloader;
+use super::s3_port::S3Port;
 use super::secrets::Secrets;
 use super::serve::admin_backend;
-use super::s3_port::S3Port;
 use super::start::Node;
 use super::vault::VaultClient;
 

@@ -7,12 +7,15 @@ use clap::Args;
 use quorate_base::env::mutation::Mutation;
 use quorate_simulation::entropy::Seed;
 use quorate_simulation::mutations;
-use quorate_simulation::scenario::sites::FIXED_SEEDS;
+use quorate_simulation::scenario::sites::{FIXED_SEEDS, topics_of};
 use quorate_simulation::scenario::{self, Report, RunOptions, Scenario};
 use quorate_simulation::trace::TextLog;
 
 use super::failure;
 use super::sweep::{self, Totals};
+
+/// The number of consecutive unsuitable seeds after which `--having` gives up.
+const SEARCH_SEEDS: u64 = 20_000;
 
 #[derive(Args)]
 pub(super) struct Arguments {
@@ -28,6 +31,10 @@ pub(super) struct Arguments {
     /// Run the fixed seeds of the scenario 'sites', which cover all of its features and faults.
     #[arg(long, conflicts_with_all = ["seeds", "first", "seed", "scenario", "seconds"])]
     fixed: bool,
+    /// Run only seeds of the scenario 'sites' that have all of these features, incidents and
+    /// procedures, such as SiteDiskLoss,Backup,quota.
+    #[arg(long, value_delimiter = ',', conflicts_with_all = ["fixed", "seed", "scenario"])]
+    having: Vec<String>,
     /// Start no more seeds after this many seconds, which the scenarios share equally.
     #[arg(long)]
     within: Option<u64>,
@@ -67,7 +74,8 @@ pub(super) fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     }
     let mutation = arguments.mutation.as_deref().map(mutations::find).transpose()?;
     let mut totals = Totals::default();
-    let name = if arguments.fixed { Some("sites") } else { arguments.scenario.as_deref() };
+    let is_selective = arguments.fixed || !arguments.having.is_empty();
+    let name = if is_selective { Some("sites") } else { arguments.scenario.as_deref() };
     let scenarios = super::scenarios(name)?;
     let shares = u32::try_from(scenarios.len())?;
     let within = arguments.within.map_or(Duration::MAX, |it| Duration::from_secs(it) / shares);
@@ -90,25 +98,40 @@ fn run_seeds(
         arguments.seed.map_or((arguments.first, arguments.seeds), |seed| (seed, 1));
     let text = if arguments.verbose { TextLog::On } else { TextLog::Off };
     let options = RunOptions { span: Duration::from_secs(arguments.seconds), text };
+    let listed = listed_seeds(arguments)?;
     let run_one = |number: u64| {
-        let seed =
-            Seed(if arguments.fixed { FIXED_SEEDS[usize::try_from(number)?] } else { number });
+        let seed = Seed(if listed.is_empty() { number } else { listed[usize::try_from(number)?] });
         let report = mutations::run_with(mutation, scenario, seed, options)?;
         if arguments.twice {
             check_determinism(mutation, scenario, options, &report)?;
         }
         Ok(report)
     };
-    let seeds = if arguments.fixed {
-        0..FIXED_SEEDS.len() as u64
-    } else {
-        first..first.saturating_add(count)
-    };
+    let seeds =
+        if listed.is_empty() { first..first.saturating_add(count) } else { 0..listed.len() as u64 };
     let totals = sweep::run(scenario.name, seeds, (arguments.jobs, within), &run_one, &mut print)?;
     if let (Some(&(_, seed)), false) = (totals.failed.first(), arguments.no_shrink) {
         failure::report_failure(scenario, Seed(seed), mutation, options)?;
     }
     Ok(totals)
+}
+
+/// Returns the seeds that `--fixed` or `--having` selects, or none without those flags.
+fn listed_seeds(arguments: &Arguments) -> anyhow::Result<Vec<u64>> {
+    if arguments.fixed {
+        return Ok(FIXED_SEEDS.to_vec());
+    }
+    let (wanted, mut seeds, mut seed) = (&arguments.having, Vec::new(), arguments.first);
+    while !wanted.is_empty() && (seeds.len() as u64) < arguments.seeds {
+        let topics = topics_of(Seed(seed), Duration::from_secs(arguments.seconds))?;
+        if wanted.iter().all(|name| topics.contains(name)) {
+            seeds.push(seed);
+        } else if seed - seeds.last().copied().unwrap_or(arguments.first) > SEARCH_SEEDS {
+            bail!("no seed has all of {wanted:?}; seed {seed}, for example, has {topics:?}");
+        }
+        seed += 1;
+    }
+    Ok(seeds)
 }
 
 fn check_determinism(

@@ -1,4 +1,4 @@
-//! A client of the S3 and key-value APIs of one simulated node.
+//! A client of the S3, key-value and admin APIs of one simulated node.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use quorate_network::client::s3::{S3Client, S3Request};
 use quorate_network::client::{Endpoint, HttpResponse};
 use quorate_network::signature::Credentials;
 
-use super::internet::{KV_PORT, Uplink};
+use super::internet::{ADMIN_PORT, KV_PORT, Uplink};
 
 /// The access key that exists in every cluster.
 pub const ACCESS_KEY: &str = "SIMULATIONACCESSKEY0";
@@ -71,6 +71,20 @@ impl Client {
         let response = self.s3(bucket, request).await?;
         ensure!(response.status.is_success(), "{}: {:?}", response.status, response.body);
         Ok(response)
+    }
+
+    /// Sends a request to the admin API. `path` starts with `/v1`.
+    pub(crate) async fn admin(
+        &self,
+        (method, path): (Method, &str),
+        json: &str,
+    ) -> anyhow::Result<HttpResponse> {
+        let request = Request::builder()
+            .method(method)
+            .uri(format!("https://{}:{ADMIN_PORT}{path}", self.host))
+            .header("authorization", format!("Bearer {SECRET_KEY}"))
+            .header("content-type", "application/json");
+        buffered(self.uplink.send(request.body(full_body(json.to_owned()))?).await?).await
     }
 
     /// Sends a key-value request. `path` starts with the bucket name.

@@ -29,6 +29,8 @@ use crate::tasks::SimTasks;
 
 /// The host that accepts and records every request, as the receiver of event notifications.
 pub const WEBHOOK: &str = "webhook";
+/// The port of the admin API.
+pub(super) const ADMIN_PORT: u16 = 9001;
 /// The port of the key-value API. Every other port is the S3 port.
 pub(super) const KV_PORT: u16 = 9003;
 /// The time after which an attempt to connect over a cut link fails.
@@ -152,14 +154,15 @@ impl Internet {
     ) -> Result<Response<Bytes>, TransportError> {
         let refused = || TransportError::Unreached("the connection was refused".to_owned());
         let services = self.services(host).ok_or_else(refused)?;
-        let is_kv = request.uri().port_u16() == Some(KV_PORT);
+        let port = request.uri().port_u16();
         let request = as_received(request).await?;
         let tasks: Arc<dyn Tasks> = Arc::clone(&services.node().environment().tasks);
         let (sender, receiver) = oneshot::channel();
         let serve = async move {
-            let response = match is_kv {
-                true => services.handle_kv(request).boxed(),
-                false => services.handle_s3(request).boxed(),
+            let response = match port {
+                Some(ADMIN_PORT) => services.handle_admin(request).boxed(),
+                Some(KV_PORT) => services.handle_kv(request).boxed(),
+                _ => services.handle_s3(request).boxed(),
             };
             let (head, body) = response.await.into_parts();
             let body = read_body(body, usize::MAX).await;

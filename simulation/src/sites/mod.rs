@@ -13,7 +13,7 @@ use anyhow::Context;
 
 use quorate_base::env::Clock;
 use quorate_base::types::NodeId;
-use quorate_node::config::Config;
+use quorate_node::config::{Config, Secret};
 use quorate_node::{Node, Services};
 use quorate_sync::sites::{AddSite, SiteAddress};
 
@@ -128,7 +128,15 @@ impl Site {
             .for_each(|it| self.cluster.start(it));
     }
 
-    fn address(&self) -> SiteAddress {
+    /// Starts and initializes the cluster.
+    pub(crate) async fn boot(&self) -> anyhow::Result<()> {
+        self.cluster.founders().into_iter().for_each(|node| self.cluster.start(node));
+        self.cluster.init().await?;
+        self.start();
+        Ok(())
+    }
+
+    pub(crate) fn address(&self) -> SiteAddress {
         let nodes = self.cluster.world().nodes();
         let hosts = nodes.iter().map(|node| host_name(self.name, node.as_bytes()[0]));
         SiteAddress {
@@ -166,7 +174,7 @@ impl Deployment {
         settings: (&Config, WorldOptions),
     ) -> anyhow::Result<Self> {
         let deployment = Self::new(seed, clusters, settings)?;
-        deployment.boot().await?;
+        deployment.boot(clusters.len()).await?;
         Ok(deployment)
     }
 
@@ -189,11 +197,10 @@ impl Deployment {
         Ok(deployment)
     }
 
-    pub(crate) async fn boot(&self) -> anyhow::Result<()> {
-        for site in &self.clusters {
-            site.cluster.founders().into_iter().for_each(|node| site.cluster.start(node));
-            site.cluster.init().await?;
-            site.start();
+    /// Starts and initializes the first `count` clusters.
+    pub(crate) async fn boot(&self, count: usize) -> anyhow::Result<()> {
+        for site in &self.clusters[..count] {
+            site.boot().await?;
         }
         self.time.sleep(Duration::from_secs(3)).await;
         Ok(())
@@ -203,8 +210,10 @@ impl Deployment {
         &self,
         name: &'static str,
         (world, options): (&Arc<World>, ClusterOptions),
-        config: Config,
+        mut config: Config,
     ) -> anyhow::Result<Site> {
+        config.cluster.secret = Some(Secret::new(SECRET_KEY));
+        config.admin.token = Some(Secret::new(SECRET_KEY));
         let uplink = Uplink { internet: Arc::clone(&self.internet), cluster: Some(name) };
         let started = move |node: &Arc<Node>, sim: &SimNode| {
             // A node whose services fail to start stays unreachable, which fails the run.

@@ -10,7 +10,7 @@ use futures_util::TryStreamExt;
 use http::{Method, StatusCode};
 
 use quorate_base::types::Key;
-use quorate_catalog::{LegalHold, ListVersions, VersionEntry, VersionId};
+use quorate_catalog::{LegalHold, ListVersions, ListedVersion, VersionEntry, VersionId};
 use quorate_network::client::s3::S3Request;
 use quorate_sync::sites::{ConflictAction, ConflictKind};
 
@@ -19,19 +19,20 @@ use super::ledger::{Action, Write, WriteId};
 use super::model::{KeyModel, Version};
 use super::operator::placement_at;
 use super::{BUCKET, Run, SETTLE_TIMEOUT};
+use crate::entropy::fnv1a;
 use crate::sites::Site;
 
-/// The versions of each key, newest first.
-type Contents = BTreeMap<String, Vec<Version>>;
+/// The versions of each key: the current one, and then the others, newest first.
+pub(super) type Contents = BTreeMap<String, Vec<Version>>;
 
 /// The time for which sites with empty backlogs may differ, because lifecycle rules keep running.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(15);
 
-fn versions_of<'a>(contents: &'a Contents, key: &str) -> &'a [Version] {
+pub(super) fn versions_of<'a>(contents: &'a Contents, key: &str) -> &'a [Version] {
     contents.get(key).map_or(&[], Vec::as_slice)
 }
 
-fn current_of<'a>(contents: &'a Contents, key: &str) -> Option<&'a Version> {
+pub(super) fn current_of<'a>(contents: &'a Contents, key: &str) -> Option<&'a Version> {
     versions_of(contents, key).first().filter(|version| version.data.is_some())
 }
 
@@ -45,6 +46,21 @@ pub(super) async fn read_data(
     let mut reader = Box::pin(node.catalog.get_object(&bucket, key, version)).await?;
     node.catalog.open_key(&bucket, key, &mut reader.head.encryption, None).await?;
     Ok(reader.read(0..reader.head.size).try_collect::<Vec<_>>().await?.concat())
+}
+
+pub(super) async fn list_versions(site: &Site, bucket: &str) -> anyhow::Result<Vec<ListedVersion>> {
+    let (node, mut versions) = (site.node()?, Vec::new());
+    let bucket = node.registry().bucket(bucket).context("the bucket is missing")?;
+    let mut request = ListVersions { max: 1_000, ..ListVersions::default() };
+    loop {
+        let page = Box::pin(node.catalog.list_versions(&bucket, &request)).await?;
+        for entry in page.entries {
+            let VersionEntry::Version(listed) = entry else { continue };
+            versions.push(*listed);
+        }
+        let Some(next) = page.next else { return Ok(versions) };
+        (request.after_key, request.after_version) = next;
+    }
 }
 
 impl Run {
@@ -74,7 +90,7 @@ impl Run {
             self.judge(KeyModel { ledger, features: &self.features, key, versions, now }.check());
         }
         if self.features.has(Feature::Backup) {
-            let backup = self.contents_at(self.backup()).await?;
+            let backup = self.contents_at(self.backup(), BUCKET).await?;
             self.judge(self.check_backup(&contents, &backup));
         }
         if self.features.has(Feature::Events) {
@@ -84,6 +100,8 @@ impl Run {
             .eventually(COMPARISON_TIMEOUT, async || self.check_verification().await)
             .await?;
         self.deployment.eventually(COMPARISON_TIMEOUT, async || self.audit_entries().await).await?;
+        self.ledger.borrow_mut().audited = contents;
+        Box::pin(self.audit_settings()).await?;
         self.check_revoked_keys().await
     }
 
@@ -116,9 +134,10 @@ impl Run {
 
     async fn agreed_contents(&self) -> anyhow::Result<Contents> {
         let home = self.home()?;
-        let (placement, contents) = (placement_at(&home, BUCKET)?, self.contents_at(&home).await?);
+        let (placement, contents) =
+            (placement_at(&home, BUCKET)?, self.contents_at(&home, BUCKET).await?);
         for site in self.sites().iter().filter(|site| placement.copies.contains(site.name)) {
-            let copy = self.contents_at(site).await?;
+            let copy = self.contents_at(site, BUCKET).await?;
             for key in contents.keys().chain(copy.keys()) {
                 let (ours, theirs) = (versions_of(&contents, key), versions_of(&copy, key));
                 ensure!(
@@ -132,33 +151,32 @@ impl Run {
         Ok(contents)
     }
 
-    async fn contents_at(&self, site: &Site) -> anyhow::Result<Contents> {
-        let (node, mut contents) = (site.node()?, Contents::new());
-        let bucket = node.registry().bucket(BUCKET).context("the bucket is missing")?;
-        let mut request = ListVersions { max: 1_000, ..ListVersions::default() };
-        loop {
-            let page = Box::pin(node.catalog.list_versions(&bucket, &request)).await?;
-            for entry in page.entries {
-                let VersionEntry::Version(listed) = entry else { continue };
-                let (head, mut data) = (listed.head, None);
-                if !listed.is_marker {
-                    let bytes = read_data(site, BUCKET, (&head.key, Some(listed.id))).await;
-                    let bytes = bytes
-                        .with_context(|| format!("I2: {} cannot read {:?}", site.name, head.key))?;
-                    data = Some(self.ledger.borrow().identify(head.key.as_str(), &bytes)?);
-                }
-                contents.entry(head.key.as_str().to_owned()).or_default().push(Version {
-                    id: listed.id.to_string(),
-                    data,
-                    etag: head.etag,
-                    tag: head.settings.tags.get("write").and_then(|id| id.parse().ok()),
-                    is_retained: head.lock.retention.is_some(),
-                    is_held: head.lock.hold == Some(LegalHold::On),
-                });
+    pub(super) async fn contents_at(&self, site: &Site, bucket: &str) -> anyhow::Result<Contents> {
+        let mut contents = Contents::new();
+        for listed in list_versions(site, bucket).await? {
+            let (head, mut data, mut checksum) = (listed.head, None, 0);
+            if !listed.is_marker {
+                let bytes = read_data(site, bucket, (&head.key, Some(listed.id))).await;
+                let bytes = bytes.with_context(|| {
+                    format!("I2: {} cannot read {:?} {}", site.name, head.key, listed.id)
+                })?;
+                data = Some(self.ledger.borrow().identify(head.key.as_str(), &bytes)?);
+                checksum = fnv1a(&bytes);
             }
-            let Some(next) = page.next else { return Ok(contents) };
-            (request.after_key, request.after_version) = next;
+            let versions = contents.entry(head.key.as_str().to_owned()).or_default();
+            let version = Version {
+                id: listed.id.to_string(),
+                data,
+                checksum,
+                etag: head.etag,
+                tag: head.settings.tags.get("write").and_then(|id| id.parse().ok()),
+                is_retained: head.lock.retention.is_some(),
+                is_held: head.lock.hold == Some(LegalHold::On),
+            };
+            // A backup can retain a deleted version that is newer than the current one.
+            versions.insert(if listed.is_latest { 0 } else { versions.len() }, version);
         }
+        Ok(contents)
     }
 
     /// Reads the writes that `quorate site conflicts` lists.
@@ -215,6 +233,7 @@ impl Run {
             let is_kept = {
                 let ledger = self.ledger.borrow();
                 ledger.of(key).any(|it| it.is_put() && it.is_acknowledged())
+                    && !ledger.forfeited_keys.contains(key)
                     && !ledger
                         .of(key)
                         .any(|it| matches!(it.action, Action::Delete | Action::DeleteVersion))

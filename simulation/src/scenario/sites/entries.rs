@@ -31,7 +31,7 @@ pub(super) async fn send(client: &Client, write: &Write) -> anyhow::Result<HttpR
 }
 
 /// Returns the data of a register, or the JSON value of a counter or a set.
-async fn read(site: &Site, key: &str) -> anyhow::Result<Option<Bytes>> {
+pub(super) async fn read(site: &Site, key: &str) -> anyhow::Result<Option<Bytes>> {
     let response = site.client(0).kv((Method::GET, &format!("{BUCKET}/{key}")), &[], "").await?;
     if response.status == StatusCode::NOT_FOUND {
         return Ok(None);
@@ -57,17 +57,14 @@ impl Run {
         }
     }
 
+    pub(super) fn entry_keys(&self) -> BTreeSet<String> {
+        let ledger = self.ledger.borrow();
+        ledger.writes.iter().filter(|it| it.is_entry()).map(|it| it.key.clone()).collect()
+    }
+
     /// Judges the entries at the home, which serves all reads, and compares them with the backup.
     pub(super) async fn audit_entries(&self) -> anyhow::Result<()> {
-        let keys: BTreeSet<String> = self
-            .ledger
-            .borrow()
-            .writes
-            .iter()
-            .filter(|it| it.is_entry())
-            .map(|it| it.key.clone())
-            .collect();
-        for key in &keys {
+        for key in &self.entry_keys() {
             let value = read(&self.home()?, key).await?;
             self.check_entry(key, value.as_deref())?;
             if self.features.has(Feature::Backup) && !self.has_lost_write(key) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_registry::Versioning;
 
+use super::ledger::Write;
 use crate::entropy::Seed;
 use crate::faults::pick;
 
@@ -111,6 +112,15 @@ impl Features {
     /// Returns whether the lifecycle rule applies to `key`.
     pub(super) fn expires(&self, key: &str) -> bool {
         self.has(Feature::Lifecycle) && key.starts_with(EXPIRING)
+    }
+
+    /// Returns whether the lifecycle rule may have expired the object of `put`.
+    pub(super) fn is_due(&self, put: &Write, now: Duration) -> bool {
+        self.expires(&put.key) && put.time.start + DAY * EXPIRY_DAYS <= now
+    }
+
+    pub(super) fn has_exact_backup(&self) -> bool {
+        self.has(Feature::Backup) && !self.has(Feature::PlainBackup)
     }
 
     /// Returns whether every write adds a version.

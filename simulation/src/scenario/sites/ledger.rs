@@ -7,6 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use quorate_base::types::NodeId;
 
+use super::audit::Contents;
+
 /// The prefix of the keys that belong to the key-value API.
 pub(super) const ENTRY_PREFIX: &str = "kv/";
 
@@ -131,6 +133,15 @@ pub(super) struct Ledger {
     pub(super) lost_site: Option<&'static str>,
     /// The time of that destruction.
     pub(super) lost_at: Duration,
+    /// The site that was removed while it was in sync.
+    pub(super) removed_site: Option<&'static str>,
+    pub(super) has_added_site: bool,
+    /// The site or backup that has lost disks.
+    pub(super) damaged_cluster: Option<&'static str>,
+    /// The keys of which the backup has lost a version that no site had any more.
+    pub(super) forfeited_keys: BTreeSet<String>,
+    /// The contents that the model judged in the last audit.
+    pub(super) audited: Contents,
 }
 
 /// Returns the data of a PUT. Every line names the write.

@@ -4,10 +4,13 @@
 //! A run consists of rounds. In each round, clients write while the operator plays one incident and
 //! the machines of the first site suffer their share of the plan's faults. All faults are then
 //! healed, and as soon as the sites claim to be in sync, the reference model judges their data.
-//! Other rounds have a single gray failure instead, which clients must not notice.
+//! Other rounds have a single gray failure instead, which clients must not notice. A run with a
+//! backup ends with a restore from it.
 
 mod audit;
 mod claims;
+mod commands;
+mod disk_loss;
 mod entries;
 mod features;
 mod gray;
@@ -16,9 +19,11 @@ mod ledger;
 mod media;
 mod model;
 mod operator;
+mod recovery;
 mod responses;
 mod script;
 mod setup;
+mod site_changes;
 mod values;
 mod workload;
 
@@ -40,6 +45,7 @@ use crate::faults::{self, FaultMix, NETWORK, PlannedFault, pick};
 use crate::sites::{Deployment, Site};
 use crate::trace::{Event, TextLog};
 use crate::world::{World, WorldOptions, simulate};
+use commands::Commands;
 use features::{DAY, Feature, Features};
 use ledger::Ledger;
 use operator::{Incident, placement_at};
@@ -47,13 +53,18 @@ use script::{OUTAGES, Round, UNEQUAL_ZONES};
 
 pub use script::generate_plan;
 #[doc(hidden)]
-pub use script::{FIXED_SEEDS, coverage_of};
+pub use {
+    commands::rehearse,
+    script::{FIXED_SEEDS, coverage_of, topics_of},
+};
 
 /// The bucket that the clients use, and its backup.
 const BUCKET: &str = "data";
 /// An empty bucket with another home, so that two sites can fail each other over.
 const SECOND_BUCKET: &str = "second";
 const SITE_NAMES: [&str; 3] = ["east", "west", "north"];
+/// The backup, and the clusters that stay off until a site is added or the backup is restored.
+const OTHER_CLUSTERS: [&str; 3] = ["backup", "south", "replacement"];
 /// The part of the plan's fault schedule that one round plays, in milliseconds.
 const ROUND_MILLIS: u64 = 20_000;
 /// The time within which healed sites must be in sync.
@@ -90,6 +101,7 @@ struct Run {
     plan: Plan,
     round: Cell<Option<Round>>,
     ledger: RefCell<Ledger>,
+    commands: Commands,
     /// The sets whose TTL was extended in time during this round.
     renewed_sets: RefCell<Vec<String>>,
     /// Whether the clients of the current round continue.
@@ -107,10 +119,11 @@ impl Run {
         first.bays = first.bays.max(features.has(Feature::FastDisks).into());
         (config.packing.enabled, config.packing.age) = (features.has(Feature::Packing), DAY);
         let small = ClusterOptions { nodes: 1, spares: 0, code: None, ..first };
-        let others = script::site_sizes(seed, plan).into_iter().skip(1).chain([1]);
+        let others =
+            script::site_sizes(seed, plan).into_iter().skip(1).chain(OTHER_CLUSTERS.map(|_| 1));
         let options =
             [first].into_iter().chain(others.map(|nodes| ClusterOptions { nodes, ..small }));
-        let names = SITE_NAMES.into_iter().take(features.sites).chain(["backup"]);
+        let names = SITE_NAMES.into_iter().take(features.sites).chain(OTHER_CLUSTERS);
         let clusters: Vec<_> = names.zip(options).collect();
         let blocking_max = Duration::from_millis(plan.blocking_millis);
         let world = WorldOptions { blocking_max, ..WorldOptions::default() };
@@ -121,7 +134,7 @@ impl Run {
         if features.has(Feature::FastDisks) {
             media::add_fast_disks(&deployment);
         }
-        deployment.boot().await?;
+        deployment.boot(features.sites + 1).await?;
         let (ledger, renewed_sets, is_writing, operations, violations, lines) = <_>::default();
         Ok(Self {
             deployment,
@@ -129,6 +142,7 @@ impl Run {
             plan: plan.clone(),
             round: Cell::new(None),
             ledger,
+            commands: Commands::draw(seed)?,
             renewed_sets,
             is_writing,
             operations,
@@ -155,30 +169,43 @@ impl Run {
                 Round::Incident(Incident::Restore) => {
                     Box::pin(self.play_restore(round, seed)).await?
                 }
+                Round::Incident(Incident::Removal) => Box::pin(self.play_removal()).await?,
                 Round::Incident(incident) => {
                     Box::pin(self.play_round(round, incident, seed)).await?
                 }
             }
-            for site in self.sites() {
+            for site in self.sites().iter().filter(|site| !self.may_have_lost_objects(site)) {
                 Box::pin(health::is_not_critical(&site.cluster)).await?;
             }
             if !self.violations.borrow().is_empty() {
-                break;
+                return Ok(());
             }
+        }
+        if self.features.has(Feature::Backup) {
+            self.round.set(None);
+            Box::pin(self.restore_backup(seed))
+                .await
+                .context("the restore of the backup failed")?;
         }
         Ok(())
     }
 
     async fn play_round(&self, round: u64, incident: Incident, seed: Seed) -> anyhow::Result<()> {
+        let assignments = Box::pin(self.assign_procedures(round, incident, seed)).await?;
         let (sites, home, started) = (self.sites(), self.home()?, self.now());
         let (first, plan) = (&sites[0], self.plan_of_round(round));
+        Box::pin(self.lose_disks(incident, seed)).await?;
         self.is_writing.set(true);
         let mut plans = vec![plan.clone()];
         plans.extend(sites.get(1).map(|second| plan_of_second_site(second, &plan, seed)));
         self.disturb_targets(seed);
-        let losses = pick(seed.of("losses"), &[0, 0, 30]);
+        let losses = if incident.is_final() { 0 } else { pick(seed.of("losses"), &[0, 0, 30]) };
         self.deployment.internet.lose_responses(losses);
-        let is_calm = losses == 0 && plan.faults.is_empty() && plan.spares == 0;
+        let is_calm = losses == 0
+            && plan.faults.is_empty()
+            && plan.spares == 0
+            && !commands::are_disruptive(&assignments)
+            && self.ledger.borrow().damaged_cluster.is_none();
         self.ledger.borrow_mut().has_random_faults = !is_calm;
         self.ledger.borrow_mut().calm_since = is_calm.then_some(started);
         let faults =
@@ -186,6 +213,7 @@ impl Run {
         let incidents = join(self.operate(incident, &home, seed), join_all(faults));
         let mut tasks = vec![incidents.map(|_| self.is_writing.set(false)).boxed_local()];
         tasks.extend(self.clients(&sites, seed));
+        tasks.extend(assignments.iter().map(|it| it.follow().boxed_local()));
         let imports =
             round == 0 && incident != Incident::Loss && self.features.has(Feature::Import);
         tasks.extend(imports.then(|| self.import_during_round(first, seed).boxed_local()));
@@ -206,7 +234,10 @@ impl Run {
         if incident == Incident::Loss {
             self.give_up(home.name).await?;
         }
+        Box::pin(self.end_local_procedures(&assignments)).await?;
+        Box::pin(self.await_healing(seed)).await?;
         Box::pin(self.audit()).await?;
+        Box::pin(self.end_global_procedures(&assignments)).await?;
         if imports {
             Box::pin(self.audit_import(first)).await?;
         }
@@ -265,6 +296,9 @@ impl Run {
         let (cluster, mut violations) =
             (&self.deployment.clusters[0].cluster, self.violations.take());
         violations.extend(self.deployment.shut_down());
+        if let Some(first) = violations.first_mut() {
+            *first += &format!(" with {:?} and {:?}", self.features, self.commands.selected);
+        }
         Report {
             seed,
             trace: cluster.world().trace().summary(),
@@ -276,11 +310,13 @@ impl Run {
         }
     }
 
-    /// Returns the sites that have not been destroyed.
+    /// Returns the sites that have not been destroyed or removed.
     fn sites(&self) -> Vec<Site> {
-        let (sites, lost) =
-            (&self.deployment.clusters[..self.features.sites], self.ledger.borrow().lost_site);
-        sites.iter().filter(|site| Some(site.name) != lost).cloned().collect()
+        let ledger = self.ledger.borrow();
+        let gone = [ledger.lost_site, ledger.removed_site];
+        let added = ledger.has_added_site.then(|| self.added_site());
+        let sites = self.deployment.clusters[..self.features.sites].iter().chain(added);
+        sites.filter(|site| !gone.contains(&Some(site.name))).cloned().collect()
     }
 
     fn home(&self) -> anyhow::Result<Site> {
@@ -291,6 +327,15 @@ impl Run {
 
     fn backup(&self) -> &Site {
         &self.deployment.clusters[self.features.sites]
+    }
+
+    fn added_site(&self) -> &Site {
+        &self.deployment.clusters[self.features.sites + 1]
+    }
+
+    /// Returns the cluster into which the backup is restored.
+    fn replacement(&self) -> &Site {
+        &self.deployment.clusters[self.features.sites + 2]
     }
 
     fn now(&self) -> Duration {

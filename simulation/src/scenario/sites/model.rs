@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 
-use super::features::{DAY, EXPIRY_DAYS, Features, NONCURRENT_DAYS};
+use super::features::{DAY, Features, NONCURRENT_DAYS};
 use super::ledger::{Action, Ledger, Write, WriteId};
 
 /// A version or a delete marker, as a cluster stores it.
@@ -13,6 +13,8 @@ pub(super) struct Version {
     pub(super) id: String,
     /// The PUT whose data the version ends with, or `None` for a delete marker.
     pub(super) data: Option<WriteId>,
+    /// The hash of all bytes, including those before an append.
+    pub(super) checksum: u64,
     pub(super) etag: String,
     pub(super) tag: Option<WriteId>,
     pub(super) is_retained: bool,
@@ -54,7 +56,7 @@ impl KeyModel<'_> {
     }
 
     fn is_due(&self, put: &Write) -> bool {
-        self.features.expires(self.key) && put.time.start + DAY * EXPIRY_DAYS <= self.now
+        self.features.is_due(put, self.now)
     }
 
     /// Checks a key of which each write replaces the previous one.

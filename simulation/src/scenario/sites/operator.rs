@@ -30,11 +30,31 @@ pub(super) enum Incident {
     Move,
     /// A site returns to a cold copy from the start of the round.
     Restore,
-    /// The home is destroyed. This happens only in the last round.
+    /// The home is destroyed. This happens only in the last regular round.
     Loss,
+    /// The principal dies, and a site that has missed its last changes takes over.
+    StaleFailover,
+    /// An empty cluster becomes a site.
+    Addition,
+    /// A running site is removed and then emptied.
+    Removal,
+    SiteDiskLoss,
+    BackupDiskLoss,
 }
 
 impl Incident {
+    /// Returns whether the incident belongs to the additional round that ends some runs.
+    pub(super) const fn is_final(self) -> bool {
+        matches!(
+            self,
+            Self::StaleFailover
+                | Self::Addition
+                | Self::Removal
+                | Self::SiteDiskLoss
+                | Self::BackupDiskLoss
+        )
+    }
+
     pub(super) fn draw(seed: Seed, remaining_rounds: u64) -> Self {
         match seed.of("incident").between(0, 9) {
             _ if remaining_rounds == 0 && seed.of("loss").happens(250) => Self::Loss,
@@ -122,8 +142,21 @@ impl Run {
                 Incident::Move => {
                     self.report("moves", switch(victim, other, SwitchKind::Move).await)
                 }
-                Incident::Restore => {}
+                Incident::StaleFailover => {
+                    self.judge(Box::pin(self.fail_over_at_stale_site(seed)).await)
+                }
+                Incident::SiteDiskLoss => Box::pin(self.rely_on_damaged_site(home, seed)).await,
+                Incident::Restore
+                | Incident::Addition
+                | Incident::Removal
+                | Incident::BackupDiskLoss => {}
             }
+        }
+        if incident == Incident::Addition {
+            self.judge(Box::pin(self.add_site(seed)).await);
+        }
+        if incident.is_final() {
+            return self.pause(seed.of("after"), 1_000..4_000).await;
         }
         self.pause(seed.of("after"), 5_000..12_000).await;
         if incident != Incident::Loss && seed.of("early").happens(500) {
@@ -170,7 +203,7 @@ impl Run {
         }
     }
 
-    fn isolate(&self, site: &Site) {
+    pub(super) fn isolate(&self, site: &Site) {
         self.note(&format!("{} is isolated", site.name));
         for other in self.sites() {
             self.deployment.internet.cut(site.name, other.name);
@@ -213,8 +246,9 @@ impl Run {
         self.report("failovers", self.fail_over(home.name, survivor).await);
     }
 
-    async fn fail_over(&self, failed: &'static str, at: &Site) -> anyhow::Result<()> {
+    pub(super) async fn fail_over(&self, failed: &'static str, at: &Site) -> anyhow::Result<()> {
         self.note(&format!("{} fails {failed} over", at.name));
+        self.commands.record_failover(failed, at.name);
         let request = FailoverRequest { site: failed.to_owned(), force: true, ..<_>::default() };
         loop {
             let request = request.clone();

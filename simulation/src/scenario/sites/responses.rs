@@ -183,8 +183,10 @@ impl Run {
             _ => false,
         };
         let body = String::from_utf8_lossy(&answer.body);
+        let is_over_quota = self.commands.selected.contains("quota")
+            && (body.contains("QuotaExceeded") || body.contains("quota_exceeded"));
         ensure!(
-            is_explained,
+            is_explained || is_over_quota,
             "I9: nothing explains {} for {style:?} {write:?}: {body}",
             answer.kind()
         );

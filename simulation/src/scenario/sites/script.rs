@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::commands::Commands;
 use super::features::Features;
 use super::gray::GrayFailure;
 use super::operator::Incident;
@@ -13,7 +14,7 @@ use crate::entropy::Seed;
 use crate::faults::{DISKS, Kind, MEMBERS, NETWORK, pick};
 
 /// Seeds whose runs of 60 seconds together have every feature, incident and fault.
-pub const FIXED_SEEDS: &[u64] = &[7, 43, 74, 227, 257, 286, 407, 745, 1725];
+pub const FIXED_SEEDS: &[u64] = &[7, 18, 43, 46, 74, 227, 257, 286, 407, 745, 1725];
 
 /// The zones of a site with four nodes. Smaller sites have one zone.
 pub(super) const UNEQUAL_ZONES: [&str; 4] = ["a", "a", "b", "c"];
@@ -74,7 +75,39 @@ pub(super) fn rounds(seed: Seed, plan: &Plan, span: Duration) -> Vec<Round> {
             _ => Incident::draw(seed, count - round - 1),
         })
     };
-    (0..count).map(draw).collect()
+    let mut rounds: Vec<Round> = (0..count).map(draw).collect();
+    let last = final_incident(seed, plan, &rounds);
+    rounds.extend(last.map(Round::Incident));
+    rounds
+}
+
+/// Returns the incident of a short additional round without random faults. Large sites get fewer of
+/// these, because they take most of the CPU time.
+fn final_incident(seed: Seed, plan: &Plan, rounds: &[Round]) -> Option<Incident> {
+    let (features, seed) = (Features::draw(seed), seed.of("final incident"));
+    let (has_copy, has_backup) = (features.sites > 1, features.has_exact_backup());
+    let weights = [
+        (Incident::Addition, usize::from(has_copy)),
+        (Incident::Removal, usize::from(has_copy) * (1 + usize::from(has_backup))),
+        (Incident::StaleFailover, usize::from(features.sites == 3) * 5),
+        (Incident::SiteDiskLoss, usize::from(has_copy || has_backup) * 3),
+        (Incident::BackupDiskLoss, usize::from(has_backup) * 3),
+    ];
+    let incidents: Vec<Incident> = match rounds {
+        [] | [_] => return None,
+        [.., Round::Incident(Incident::Loss)] => vec![Incident::Addition],
+        _ => weights.iter().flat_map(|it| std::iter::repeat_n(it.0, it.1)).collect(),
+    };
+    let happens = seed.happens(if plan.nodes == 1 { 800 } else { 300 });
+    (happens && !incidents.is_empty()).then(|| pick(seed.of("kind"), &incidents))
+}
+
+/// Returns the coverage of a run together with the names of its operator's procedures.
+///
+/// # Errors
+/// Returns an error if the table of procedures is invalid.
+pub fn topics_of(seed: Seed, span: Duration) -> anyhow::Result<BTreeSet<String>> {
+    Ok(&coverage_of(seed, span) | &Commands::draw(seed)?.selected)
 }
 
 /// Returns the names of the features, site sizes, incidents and faults of a run.
@@ -90,7 +123,9 @@ pub fn coverage_of(seed: Seed, span: Duration) -> BTreeSet<String> {
         match round {
             Round::Gray(failure, _) => names.extend([format!("{failure:?}")]),
             Round::Incident(incident) => {
-                names.extend((sizes.len() > 1).then(|| format!("{incident:?}")));
+                names.extend(
+                    (sizes.len() > 1 || incident.is_final()).then(|| format!("{incident:?}")),
+                );
                 let faults = plan.faults.iter().filter(|it| it.at_millis / ROUND_MILLIS == number);
                 names.extend(faults.map(|it| it.fault.kind.name().to_owned()));
             }

@@ -1,0 +1,135 @@
+//! The loss of a data disk in every machine of a site or of the backup cluster (I18). The cluster
+//! keeps its records, and only another cluster has the bytes.
+
+use std::time::Duration;
+
+use anyhow::Context;
+use http::Method;
+use serde_json::json;
+
+use quorate_network::client::s3::S3Request;
+
+use super::audit::{list_versions, read_data};
+use super::features::Feature;
+use super::operator::{Incident, placement_at};
+use super::{BUCKET, Run};
+use crate::entropy::Seed;
+use crate::faults::{Fault, FaultTarget, Kind, pick};
+use crate::sites::Site;
+
+/// The time within which connected clusters must have restored the bytes.
+const HEALING_TIMEOUT: Duration = Duration::from_secs(240);
+/// The time that the operator gives a repair before the next check.
+const REPAIR_PAUSE: Duration = Duration::from_secs(3);
+
+impl Run {
+    fn damaged_cluster(&self) -> Option<&Site> {
+        let name = self.ledger.borrow().damaged_cluster?;
+        self.deployment.clusters.iter().find(|site| site.name == name)
+    }
+
+    /// Destroys the disks while all clusters are in sync, so that no write may be lost.
+    pub(super) async fn lose_disks(&self, incident: Incident, seed: Seed) -> anyhow::Result<()> {
+        let sites = self.sites();
+        let site: &Site = match incident {
+            Incident::SiteDiskLoss => pick(seed.of("damaged"), &Vec::from_iter(&sites)),
+            Incident::BackupDiskLoss => self.backup(),
+            _ => return Ok(()),
+        };
+        if sites.len() > 1 {
+            // A conflict bucket has no copy, and the last audit has read it.
+            self.demand(&sites[0], "DELETE_CONFLICTS -").await?;
+        }
+        self.note(&format!("{} loses its disks", site.name));
+        self.count("disk losses");
+        self.ledger.borrow_mut().damaged_cluster = Some(site.name);
+        for node in site.cluster.members() {
+            if site.cluster.disk_in_bay(node, 0).is_some() {
+                site.cluster.strike(Fault::at(Kind::BayLost, node));
+                continue;
+            }
+            site.cluster.crash(node);
+            for (disk, name) in site.cluster.segment_files(node) {
+                disk.lose(&name);
+            }
+        }
+        site.start();
+        Ok(())
+    }
+
+    /// Tries to give up the good copies in favor of the damaged one. The sites may refuse that.
+    pub(super) async fn rely_on_damaged_site(&self, home: &Site, seed: Seed) {
+        let Some(site) = self.damaged_cluster().filter(|_| seed.of("unwise").happens(600)) else {
+            return;
+        };
+        let request = match site.name == home.name {
+            true => format!("SET_PLACEMENT {BUCKET} {}", json!({"copies": []})),
+            false => {
+                let request =
+                    json!({"to": site.name, "abort_uploads": true, "timeout_seconds": 10});
+                format!("MOVE_BUCKET {BUCKET} {request}")
+            }
+        };
+        drop(self.call((home, seed.0), &request).await);
+    }
+
+    /// Replaces the disks, and waits until the damaged cluster can read every version again.
+    pub(super) async fn await_healing(&self, seed: Seed) -> anyhow::Result<()> {
+        let Some(site) = self.damaged_cluster() else { return Ok(()) };
+        // A wait for the background workers is cheap only with few nodes.
+        let is_unaided = self.plan.nodes == 1 && seed.of("unaided").happens(300);
+        let attempt = async || {
+            for node in site.cluster.members() {
+                site.cluster.relieve(Fault::at(Kind::BayLost, node));
+            }
+            if !is_unaided {
+                self.request_repairs(seed).await?;
+            }
+            self.deployment.time.sleep(REPAIR_PAUSE).await;
+            if site.name == self.backup().name {
+                self.delete_unrecoverable_versions().await?;
+            }
+            self.contents_at(site, BUCKET).await.map(drop)
+        };
+        let healed = self.deployment.eventually(HEALING_TIMEOUT, attempt).await;
+        healed.with_context(|| format!("I18: {} is not healed (unaided: {is_unaided})", site.name))
+    }
+
+    async fn request_repairs(&self, seed: Seed) -> anyhow::Result<()> {
+        let home = self.home()?;
+        let options = json!({"repair": true, "deep": seed.of("deep").happens(500)});
+        if !placement_at(&home, BUCKET)?.copies.is_empty() {
+            self.call((&home, 0), &format!("VERIFY_COPIES {BUCKET} {options}")).await?;
+        }
+        if self.features.has_exact_backup() {
+            self.call((&home, 0), &format!("VERIFY_REPLICATION {BUCKET} {options}")).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the unreadable versions that only the backup had retained.
+    async fn delete_unrecoverable_versions(&self) -> anyhow::Result<()> {
+        let backup = self.backup();
+        let stored = list_versions(backup, BUCKET).await?;
+        let source = list_versions(&self.home()?, BUCKET).await?;
+        for listed in stored.iter().filter(|it| !it.is_marker) {
+            let (key, id) = (&listed.head.key, listed.id);
+            if source.iter().any(|it| it.head.key == *key && it.id == id)
+                || read_data(backup, BUCKET, (key, Some(id))).await.is_ok()
+            {
+                continue;
+            }
+            self.note(&format!("the version {id} of {key:?} is deleted from the backup"));
+            self.ledger.borrow_mut().forfeited_keys.insert(key.as_str().to_owned());
+            let delete = S3Request::new(Method::DELETE, key.as_str());
+            backup.client(0).s3_ok(BUCKET, delete.query("versionId", &id.to_string())).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether `site` may have lost objects of an import or a gray round, which have no copy.
+    pub(super) fn may_have_lost_objects(&self, site: &Site) -> bool {
+        self.ledger.borrow().damaged_cluster == Some(site.name)
+            && (self.features.has(Feature::Import) || site.cluster.members().len() > 1)
+    }
+}
