@@ -122,6 +122,7 @@ install_restic() { from_debian restic; }
 install_s3fs() { from_debian s3fs; }
 install_samba() { unpack_debian samba samba-ad-dc samba-ad-provision; }
 install_seaweedfs() { from_conda seaweedfs bin/weed seaweedfs=4.18; }
+install_squid() { unpack_debian squid squid; }
 install_tinyproxy() { unpack_debian tinyproxy tinyproxy-bin; }
 install_vault() { command -v vault >/dev/null || from_conda vault bin/vault vault=2; }
 
