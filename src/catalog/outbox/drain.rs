@@ -89,7 +89,7 @@ impl KeyDrain {
             // no longer refers to has been delivered.
             Some(sequencer) if sequencer <= outbox.sequencer || outbox.sequencer == 0 => {
                 self.observed = u64::MAX;
-                Ok(self.acknowledge::<VersionRow>(row, sequencer, Vec::new()).await?)
+                Ok(self.acknowledge::<VersionRow>(row, sequencer, None).await?)
             }
             Some(_) => Ok(()),
             None => self.drain_version(row).await,
@@ -145,25 +145,19 @@ impl KeyDrain {
 
     async fn drain_record(&mut self, record: &RowKey, outbox: &Outbox) -> Result<(), DrainError> {
         let pending: Vec<&Entry> = outbox.pending(self.lane.subscription).collect();
-        let mut failures = Vec::new();
-        let result = self.deliver_entries(&pending, &mut failures).await;
+        let result = self.deliver_entries(&pending).await;
         let done = pending.iter().filter(|entry| entry.sequencer <= self.delivered).count();
-        // Otherwise the lane acknowledges later, when the key has been quiet for a moment.
-        let is_urgent = done >= UNACKNOWLEDGED_MAX || !failures.is_empty();
+        // The lane acknowledges fewer entries later, when the key has been quiet for a moment.
         self.needs_acknowledgement = done > 0;
-        if is_urgent {
-            self.acknowledge::<ObjectRow>(record, self.delivered, failures).await?;
+        if done >= UNACKNOWLEDGED_MAX {
+            self.acknowledge::<ObjectRow>(record, self.delivered, None).await?;
             self.needs_acknowledgement = false;
         }
         result
     }
 
     /// Delivers the entries of the object record in order, and stops at the first error.
-    async fn deliver_entries(
-        &mut self,
-        entries: &[&Entry],
-        failures: &mut Vec<Failure>,
-    ) -> Result<(), DrainError> {
+    async fn deliver_entries(&mut self, entries: &[&Entry]) -> Result<(), DrainError> {
         let is_unversioned =
             |entry: &&Entry| entry.summary.as_ref().is_some_and(|it| it.version.is_none());
         let sends_state = self.bucket.settings.subscriptions.get(self.lane.subscription);
@@ -176,8 +170,8 @@ impl KeyDrain {
                 continue;
             }
             match entry.change() {
-                Some(change) => failures.extend(self.deliver(&change, None).await?),
-                None => Box::pin(self.drain_overflow(entry.sequencer, failures)).await?,
+                Some(change) => self.deliver(&change, None).await?,
+                None => Box::pin(self.drain_overflow(entry.sequencer)).await?,
             }
             self.delivered = entry.sequencer;
         }
@@ -186,11 +180,7 @@ impl KeyDrain {
 
     /// Delivers and acknowledges the overflow rows up to the sequencer `through`. They were all
     /// durable before the marker was decided, so the scan cannot miss one.
-    async fn drain_overflow(
-        &mut self,
-        through: u64,
-        failures: &mut Vec<Failure>,
-    ) -> Result<(), DrainError> {
+    async fn drain_overflow(&mut self, through: u64) -> Result<(), DrainError> {
         probe::sometimes("the dispatcher reads overflow rows");
         let ReplicationParams { n, level } = ReplicationParams::of(&self.bucket);
         let prefix = overflow_prefix(&self.object.sort);
@@ -214,33 +204,24 @@ impl KeyDrain {
                     return Ok(());
                 };
                 let row = decode_format::<VersionRow>(&record).map_err(CatalogError::from)?;
-                self.drain_overflow_row(last, &row.outbox.unwrap_or_default(), failures).await?;
+                self.drain_overflow_row(last, &row.outbox.unwrap_or_default()).await?;
             }
             from = page.next;
         }
         Ok(())
     }
 
-    async fn drain_overflow_row(
-        &mut self,
-        last: u64,
-        outbox: &Outbox,
-        failures: &mut Vec<Failure>,
-    ) -> Result<(), DrainError> {
+    async fn drain_overflow_row(&mut self, last: u64, outbox: &Outbox) -> Result<(), DrainError> {
         let changes: Vec<_> =
             outbox.pending(self.lane.subscription).filter_map(Entry::change).collect();
         for change in &changes {
             if change.sequencer > self.delivered {
-                let failure = self.deliver(change, None).await?;
-                // The object record remembers only the latest failures anyway.
-                failures.drain(..failures.len().saturating_sub(UNACKNOWLEDGED_MAX));
-                failures.extend(failure);
+                self.deliver(change, None).await?;
                 self.delivered = change.sequencer;
             }
         }
         if !changes.is_empty() {
-            self.acknowledge::<VersionRow>(&overflow_row(&self.object, last), last, Vec::new())
-                .await?;
+            self.acknowledge::<VersionRow>(&overflow_row(&self.object, last), last, None).await?;
         }
         Ok(())
     }
@@ -255,7 +236,7 @@ impl KeyDrain {
             if !change.summary.kind.is_deletion() || self.is_deleted(row).await? {
                 self.deliver(&change, parse_version_key(&row.sort).map(|(_, name)| name)).await?;
             }
-            self.acknowledge::<VersionRow>(row, change.sequencer, Vec::new()).await?;
+            self.acknowledge::<VersionRow>(row, change.sequencer, None).await?;
         }
         Ok(())
     }
@@ -271,18 +252,17 @@ impl KeyDrain {
         Ok(!Box::pin(self.catalog.still_exists(&self.bucket, &self.key, name)).await?)
     }
 
-    /// Delivers one change, unless its subscription has been removed. Returns a failure if the
-    /// target rejected the change permanently.
+    /// Delivers one change, unless its subscription has been removed.
     async fn deliver(
         &mut self,
         change: &PendingChange,
         version_row: Option<VersionName>,
-    ) -> Result<Option<Failure>, DrainError> {
+    ) -> Result<(), DrainError> {
         let current = self.catalog.registry.bucket_by_id(self.lane.bucket);
         self.bucket = current.ok_or(CatalogError::NoSuchBucket)?;
         let Some(subscription) = self.bucket.settings.subscriptions.get(self.lane.subscription)
         else {
-            return Ok(None);
+            return Ok(());
         };
         let (bucket, key) = (&*self.bucket, &self.key);
         let request = DeliveryRequest { bucket, subscription, key, change, version_row };
@@ -297,11 +277,9 @@ impl KeyDrain {
                 let lag = std::time::Duration::from_millis(now.0.saturating_sub(change.time.0));
                 DELIVERY_LAG.with_label_values(&[target, purpose]).observe(lag.as_secs_f64());
                 probe::crash_point("change delivered, not acknowledged");
-                Ok(None)
+                Ok(())
             }
-            Err(DeliveryError::Retry(_)) if is_planted(Mutation::AcknowledgeUndelivered) => {
-                Ok(None)
-            }
+            Err(DeliveryError::Retry(_)) if is_planted(Mutation::AcknowledgeUndelivered) => Ok(()),
             Err(DeliveryError::Retry(reason)) => {
                 count("retry");
                 Err(DrainError::Target(format!("{reason} (key '{key}')")))
@@ -310,18 +288,36 @@ impl KeyDrain {
                 count("failed");
                 let (bucket, key) = (&bucket.name, key.as_str());
                 log::warn!(%bucket, key, target, reason, "target permanently rejected a change");
-                Ok(Some(Failure { subscription: subscription.id, version: change.summary.version }))
+                Ok(self.record_failure(change, version_row).await?)
             }
         }
+    }
+
+    /// Gives the version of a rejected change the status `FAILED`. This must be durable before the
+    /// change counts as delivered, because any later acknowledgement would leave it `COMPLETED`.
+    async fn record_failure(
+        &self,
+        change: &PendingChange,
+        version_row: Option<VersionName>,
+    ) -> Result<(), CatalogError> {
+        let through = match version_row {
+            None => change.sequencer,
+            Some(_) if change.summary.kind.is_deletion() => return Ok(()),
+            // The sequencer of a version's row says nothing about the object record's entries.
+            Some(_) => 0,
+        };
+        let failure =
+            Failure { subscription: self.lane.subscription, version: change.summary.version };
+        self.acknowledge::<ObjectRow>(&object_row_of(&self.object), through, Some(failure)).await
     }
 
     async fn acknowledge<R: OutboxRow>(
         &self,
         row: &RowKey,
         through: u64,
-        failures: Vec<Failure>,
+        failure: Option<Failure>,
     ) -> Result<(), CatalogError> {
-        Box::pin(self.catalog.acknowledge::<R>(self.lane, row, through, failures)).await
+        Box::pin(self.catalog.acknowledge::<R>(self.lane, row, through, failure)).await
     }
 }
 
@@ -332,13 +328,13 @@ impl Catalog {
         lane: LaneId,
         row: &RowKey,
         through: u64,
-        failures: Vec<Failure>,
+        failure: Option<Failure>,
     ) -> Result<(), CatalogError> {
         let bucket = self.registry.bucket_by_id(lane.bucket).ok_or(CatalogError::NoSuchBucket)?;
         let edit = move |outbox: &mut Outbox| {
             let is_changed = outbox.acknowledge(lane.subscription, through);
-            failures.iter().for_each(|failure| outbox.record_failure(*failure));
-            is_changed
+            failure.into_iter().for_each(|failure| outbox.record_failure(failure));
+            is_changed || failure.is_some()
         };
         self.edit_outbox::<R>(&bucket, row, edit).await
     }

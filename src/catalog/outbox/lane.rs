@@ -264,7 +264,7 @@ impl Lane {
         let (catalog, lane) = (self.parts.catalog.clone(), self.parts.id);
         self.running.push(Box::pin(async move {
             let row = object_row_of(&object);
-            let result = catalog.acknowledge::<ObjectRow>(lane, &row, through, Vec::new()).await;
+            let result = catalog.acknowledge::<ObjectRow>(lane, &row, through, None).await;
             if let Err(error) = result {
                 log::debug!(%error, "acknowledgement of a change failed and will be retried");
             }

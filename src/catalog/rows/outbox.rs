@@ -228,11 +228,14 @@ impl Outbox {
         is_pending
     }
 
-    /// Records a permanent failure, unless a later change of the same version is pending.
+    /// Records a permanent failure, unless a later change of the same version is pending. An overflow
+    /// marker does not count, because it may stand only for other versions.
     pub(crate) fn record_failure(&mut self, failure: Failure) {
-        if !self.is_pending(failure.subscription, failure.version)
-            && !self.failures.contains(&failure)
-        {
+        let name = |version: Option<VersionId>| version.unwrap_or(VersionId::Null);
+        let is_superseded = self.pending(failure.subscription).any(|it| {
+            it.summary.as_ref().is_some_and(|it| name(it.version) == name(failure.version))
+        });
+        if !is_superseded && !self.failures.contains(&failure) {
             self.failures.push(failure);
             self.failures.drain(..self.failures.len().saturating_sub(FAILURES_MAX));
         }
@@ -271,7 +274,9 @@ pub(crate) trait OutboxRow: Record {
 mod tests {
     use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
-    use super::{ChangeSummary, EventKind, HybridTime, Outbox, SubscriptionId, UnixMillis};
+    use super::{
+        ChangeSummary, EventKind, Failure, HybridTime, Outbox, SubscriptionId, UnixMillis,
+    };
 
     const A: SubscriptionId = SubscriptionId(1);
     const B: SubscriptionId = SubscriptionId(2);
@@ -309,6 +314,19 @@ mod tests {
         assert_eq!((pending(&outbox, A), pending(&outbox, B)), (vec![30], vec![20, 30]));
         assert_eq!(outbox.entries[0].time, UnixMillis(10));
         assert!(outbox.entries[0].summary.is_none());
+    }
+
+    #[test]
+    fn only_a_change_of_the_same_version_supersedes_a_failure() {
+        let (mut outbox, failure) = (Outbox::default(), Failure { subscription: A, version: None });
+        push(&mut outbox, 10);
+        outbox.record_failure(failure);
+        assert!(outbox.failures.is_empty());
+
+        outbox.mark_overflow(10);
+        outbox.record_failure(failure);
+
+        assert_eq!(outbox.failures, [failure]);
     }
 
     #[test]
