@@ -17,7 +17,10 @@ impl Node {
     /// Creates the notifier. Call this once, before the dispatcher starts and the listeners open.
     pub(super) fn start_notifier(&self, config: &Config) {
         let notifier = self.notifier.get_or_init(|| {
-            let brokers = Brokers { clock: Arc::clone(&self.environment().clock) };
+            let brokers = Brokers {
+                clock: Arc::clone(&self.environment().clock),
+                catalog: self.catalog.clone(),
+            };
             let region = config.s3.region.as_deref().unwrap_or(DEFAULT_REGION);
             Notifier::new(&self.catalog, region, self.connector(), Arc::new(brokers))
         });

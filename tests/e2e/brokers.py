@@ -4,6 +4,7 @@ import contextlib
 import json
 import pathlib
 import socket
+import subprocess
 from collections.abc import Iterator
 from typing import Any
 
@@ -123,11 +124,17 @@ default_user = writer
 default_pass = {PASSWORD}
 """)
 
+    def control(self, *arguments: str) -> str:
+        """Runs `rabbitmqctl` against the running server, and returns its output."""
+        command = [RABBITMQ / "lib" / "rabbitmq" / "sbin" / "rabbitmqctl", *arguments]
+        flags = {"RABBITMQ_CTL_ERL_ARGS": self._variables["RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"]}
+        return subprocess.check_output(command, env=self._variables | flags, text=True, timeout=120)
+
     @contextlib.contextmanager
     def started(self) -> Iterator[None]:
         """Runs the server."""
         mapper, folder = free_port(), self.folder
-        variables = {
+        self._variables = variables = {
             "PATH": f"{RABBITMQ}/bin:/usr/bin:/bin",
             "HOME": str(folder),
             "ERL_EPMD_ADDRESS": "127.0.0.1",

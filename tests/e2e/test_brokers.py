@@ -4,11 +4,12 @@ import base64
 import concurrent.futures
 import json
 import pathlib
+from typing import Any
 
 import pytest
 
 from brokers import LOGIN, PASSWORD, Kafka, Nats, NatsClient, RabbitMq
-from cluster import Node, until
+from cluster import Node, free_port, until
 from issuer import certificates
 from receivers import DELIVERY_SECONDS, object_of, subscribe, target, wait_for_target
 
@@ -20,6 +21,12 @@ KEYS = [f"key {n}" for n in range(6)]
 @pytest.fixture(scope="module")
 def node(new_module_cluster):
     return new_module_cluster().nodes[0]
+
+
+@pytest.fixture
+def single(new_cluster: Any) -> Any:
+    """Returns the only node of a cluster, which therefore makes every delivery."""
+    return new_cluster(1).nodes[0]
 
 
 def write(node, bucket, sizes):
@@ -189,7 +196,8 @@ def test_nats_with_tls_and_permissions(node, tmp_path):
     server = Nats(tmp_path, f"{tls}\nauthorization {{ users: [{user}] }}")
     address = f"127.0.0.1:{server.port}"
     with server.started():
-        assert probe(node, "nats-tls", f"nats+tls://{LOGIN}{address}/events", "--ca-file", ca) is None
+        assert probe(node, "nats-tls", f"nats+tls://{LOGIN}{address}/events?jetstream=off", "--ca-file", ca) is None
+        assert "subscriber" in probe(node, "nats-unheard", f"nats+tls://{LOGIN}{address}/events", "--ca-file", ca)
         assert "certificate" in probe(node, "nats-untrusted", f"nats+tls://{LOGIN}{address}/events")
         assert "authorization" in probe(node, "nats-wrong", f"nats+tls://writer:x@{address}/events", "--ca-file", ca)
         assert "ermissions" in probe(node, "nats-denied", f"nats+tls://{LOGIN}{address}/denied", "--ca-file", ca)
@@ -228,3 +236,57 @@ def test_rabbitmq_keeps_unroutable_events_pending_and_survives_a_crash(node, tmp
     with server.started():
         channel = connect()
         receive_in_order(messages, fetch, [1, 2, 3])
+
+
+@needs_nats
+@pytest.mark.parametrize("leaf_store", [False, True], ids=["plain-leaf", "leaf-with-jetstream"])
+def test_events_wait_for_the_hub_of_a_nats_leaf_node(single: Node, tmp_path: pathlib.Path, leaf_store: bool) -> None:
+    node = single
+    (tmp_path / "leaf").mkdir()
+    address, store = f"127.0.0.1:{free_port()}", 'jetstream {{ store_dir: "{0}/{1}", domain: {1} }}\n'.format
+    hub = Nats(tmp_path, store(tmp_path, "hub") + f'leafnodes {{ listen: "{address}" }}')
+    remote = f'leafnodes {{ remotes: [{{ url: "nats://{address}" }}] }}'
+    leaf = Nats(tmp_path / "leaf", (store(tmp_path, "leaf") if leaf_store else "") + remote)
+
+    def write_and_start_hub(size: int) -> None:
+        write(node, bucket, [size])
+        report = wait_for_target(node, bucket, lambda it: "(key '" in (it["last_error"] or ""))
+        with hub.started():
+            wait_for_target(node, bucket, lambda it: it["pending"] == 0)
+            stream = NatsClient(hub.port).request("STREAM.INFO.events", {})
+            assert stream["state"]["messages"] == size * len(KEYS), report
+
+    with hub.started():
+        assert "error" not in NatsClient(hub.port).request("STREAM.CREATE.events", {"name": "events"})
+    with leaf.started():
+        bucket = subscribe(node, f"nats://127.0.0.1:{leaf.port}/events")
+        assert "no stream or subscriber" in node.cli("target", "test", bucket, check=False).stdout
+        write_and_start_hub(1)
+        # A subscriber at the leaf must not take the place of the stream, even for a restarted node.
+        subscriber = NatsClient(leaf.port)
+        subscriber.subscribe("events")
+        node.stop()
+        node.start(wait="ready")
+        write_and_start_hub(2)
+
+
+@pytest.mark.needs("rabbitmq")
+def test_a_rabbitmq_disk_alarm_adds_no_connections_or_duplicates(single: Node, tmp_path: pathlib.Path) -> None:
+    node, pika, server = single, pytest.importorskip("pika"), RabbitMq(tmp_path)
+    address, s3 = f"amqp://{LOGIN}127.0.0.1:{server.port}", node.s3()
+    with server.started():
+        server.control("set_disk_free_limit", "1000000GB")
+        bucket = subscribe(node, f"{address}?queue=events")
+        s3.put_object(Bucket=bucket, Key="k", Body=b"")
+        # The error appears once the first publish has timed out.
+        error = wait_for_error(node, bucket)["last_error"]
+        write(node, bucket, [1])
+        assert node.cli("target", "test", bucket, check=False).returncode == 1
+        connections = server.control("list_connections", "--silent", "state").split()
+        server.control("set_disk_free_limit", "1MB")
+        wait_for_target(node, bucket, lambda it: it["pending"] == 0)
+
+        channel = pika.BlockingConnection(pika.URLParameters(f"{address}/%2F")).channel()
+        count = channel.queue_declare("events", passive=True).method.message_count
+    assert (connections, count) == (["blocked"], 1 + len(KEYS))
+    assert "alarm" in error

@@ -3,8 +3,16 @@
 //!
 //! A channel carries one message at a time, because a returned message does not name the publish
 //! that it belongs to.
+//!
+//! A publish outlives a caller that stops waiting, as callers do during a broker's resource alarm. The
+//! next attempt for the same event waits for that publish instead of sending a duplicate.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared};
 use lapin::options::{BasicPublishOptions, ConfirmSelectOptions, QueueDeclareOptions};
 use lapin::tcp::{AMQPUriTcpExt, OwnedTLSConfig, RustlsConnector};
 use lapin::types::FieldTable;
@@ -23,8 +31,20 @@ const CONNECT_TIMEOUT_MILLIS: u64 = 5_000;
 /// The delivery mode of a message that the broker writes to disk.
 const PERSISTENT: u8 = 2;
 
+/// The maximum number of unfinished publishes. Each holds a channel, and some are never retried.
+const UNFINISHED_MAX: usize = 512;
+
+type Publish = Shared<BoxFuture<'static, Result<(), PublishError>>>;
+
 /// The producer for one exchange and routing key.
 pub(super) struct Producer {
+    session: Arc<Session>,
+    /// The publishes whose result no caller has received, by the ID of their event.
+    unfinished: Mutex<BTreeMap<String, Publish>>,
+}
+
+/// A connection and its channels.
+struct Session {
     connection: Connection,
     exchange: String,
     routing_key: String,
@@ -82,7 +102,7 @@ impl Producer {
             connection = Box::pin(connect_pinned(url, tls)).await;
         }
         let queue = url.parameter("queue");
-        let producer = Self {
+        let session = Session {
             connection: connection.map_err(failed)?,
             exchange: url.parameter("exchange").unwrap_or_default(),
             routing_key: queue.clone().or_else(|| url.parameter("routing_key")).unwrap_or_default(),
@@ -91,15 +111,40 @@ impl Producer {
         if let Some(queue) = queue {
             // An existing queue is not declared again, because its arguments may differ.
             let passive = QueueDeclareOptions { passive: true, ..<_>::default() };
-            if producer.declare(&queue, passive).await.is_err() {
+            if session.declare(&queue, passive).await.is_err() {
                 let durable = QueueDeclareOptions { durable: true, ..<_>::default() };
-                let declared = producer.declare(&queue, durable).await;
+                let declared = session.declare(&queue, durable).await;
                 declared.map_err(|error| failure("cannot declare the AMQP queue", &error))?;
             }
         }
-        Ok(producer)
+        Ok(Self { session: Arc::new(session), unfinished: Mutex::default() })
     }
 
+    fn start_or_resume(&self, message: &EventMessage) -> Publish {
+        let mut unfinished = self.unfinished.lock();
+        if unfinished.len() >= UNFINISHED_MAX {
+            unfinished.pop_first();
+        }
+        let start = || Arc::clone(&self.session).publish(message.clone()).boxed().shared();
+        unfinished.entry(message.id.clone()).or_insert_with(start).clone()
+    }
+}
+
+#[async_trait]
+impl Publisher for Producer {
+    async fn publish(&self, message: &EventMessage) -> Result<(), PublishError> {
+        let result = self.start_or_resume(message).await;
+        self.unfinished.lock().remove(&message.id);
+        result
+    }
+
+    fn is_blocked(&self) -> bool {
+        let status = self.session.connection.status();
+        status.connected() && status.blocked()
+    }
+}
+
+impl Session {
     async fn declare(&self, queue: &str, options: QueueDeclareOptions) -> lapin::Result<()> {
         let channel = self.connection.create_channel().await?;
         channel.queue_declare(queue.into(), options, FieldTable::default()).await.map(drop)
@@ -129,12 +174,9 @@ impl Producer {
         self.idle.lock().push(channel);
         Ok(confirmation)
     }
-}
 
-#[async_trait]
-impl Publisher for Producer {
-    async fn publish(&self, message: &EventMessage) -> Result<(), PublishError> {
-        let confirmation = Box::pin(self.confirm(message)).await;
+    async fn publish(self: Arc<Self>, message: EventMessage) -> Result<(), PublishError> {
+        let confirmation = Box::pin(self.confirm(&message)).await;
         match confirmation.map_err(|error| failure("cannot publish to the AMQP broker", &error))? {
             Confirmation::Ack(None) => Ok(()),
             Confirmation::Ack(Some(_)) => Err(PublishError::Rejected(format!(

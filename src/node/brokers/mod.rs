@@ -7,6 +7,7 @@
 
 mod amqp;
 mod kafka;
+mod known_streams;
 mod nats;
 
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 
 use quorate_base::env::Clock;
+use quorate_catalog::Catalog;
 use quorate_network::client::outbound::tls_config;
 use quorate_registry::{Protocol, Target};
 use quorate_sync::events::{BrokerConnector, PublishError, Publisher};
@@ -24,6 +26,7 @@ const CLIENT_NAME: &str = "quorate";
 /// The connector that opens real connections.
 pub(super) struct Brokers {
     pub(super) clock: Arc<dyn Clock>,
+    pub(super) catalog: Catalog,
 }
 
 #[async_trait]
@@ -36,7 +39,8 @@ impl BrokerConnector for Brokers {
             }
             Protocol::Nats => {
                 let clock = Arc::clone(&self.clock);
-                Ok(Arc::new(Box::pin(nats::Producer::connect(target, clock)).await?))
+                let known = known_streams::KnownStream::of(&self.catalog, target);
+                Ok(Arc::new(Box::pin(nats::Producer::connect(target, known, clock)).await?))
             }
             Protocol::Amqp => Ok(Arc::new(Box::pin(amqp::Producer::connect(target)).await?)),
             Protocol::Http => Err(PublishError::Rejected("the target is not a broker".to_owned())),

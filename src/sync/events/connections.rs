@@ -4,6 +4,8 @@
 //! 1. A node has at most one current connection, or one attempt to connect, for each target.
 //! 2. A connection is used only while the target has the settings with which it was opened.
 //! 3. Every send ends within [`SEND_TIMEOUT`], including the time to connect.
+//! 4. A connection that the broker has blocked is kept and receives no message. The broker would not
+//!    notice that it was closed, and would later deliver the messages of every such connection.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,6 +36,9 @@ const CONNECTION_AGE_MAX: Duration = Duration::from_secs(300);
 /// The maximum length of an error message, part of which a broker may have chosen.
 const ERROR_CHARS_MAX: usize = 300;
 
+/// The error of a send while the broker blocks the connection.
+const BLOCKED: &str = "the broker has blocked publishers; check its disk and memory alarms";
+
 enum Link {
     Closed,
     Open(Arc<dyn Publisher>),
@@ -43,8 +48,14 @@ enum Link {
 /// The connection to one version of a target.
 struct Slot {
     target: Arc<Target>,
-    expires: Monotonic,
+    expires: Mutex<Monotonic>,
     link: tokio::sync::Mutex<Link>,
+}
+
+impl Slot {
+    fn is_blocked(&self) -> bool {
+        self.link.try_lock().is_ok_and(|link| matches!(&*link, Link::Open(it) if it.is_blocked()))
+    }
 }
 
 /// The cache of connections.
@@ -90,19 +101,39 @@ impl Connections {
         target: &Arc<Target>,
         message: &EventMessage,
     ) -> Result<(), String> {
-        self.send_through(&self.new_slot(target), message).await
+        if self.is_blocked(target) {
+            return Err(BLOCKED.to_owned());
+        }
+        let slot = self.new_slot(target);
+        let result = self.send_through(&slot, message).await;
+        if slot.is_blocked() && !self.is_blocked(target) {
+            self.slots.lock().insert(target.name.clone(), Arc::new(slot));
+        }
+        result
+    }
+
+    fn is_blocked(&self, target: &Arc<Target>) -> bool {
+        self.slots
+            .lock()
+            .get(&target.name)
+            .is_some_and(|it| it.target == *target && it.is_blocked())
     }
 
     /// Closes the connections that are old, or whose target was changed or removed.
     pub(super) fn close_stale(&self, registry: &Registry) {
         let now = self.clock.monotonic();
         self.slots.lock().retain(|name, slot| {
-            now < slot.expires && registry.target(name).is_some_and(|it| it == slot.target)
+            let mut expires = slot.expires.lock();
+            // After the block, retries need time to collect the confirmations of their messages.
+            if slot.is_blocked() {
+                *expires = now + CONNECTION_AGE_MAX;
+            }
+            now < *expires && registry.target(name).is_some_and(|it| it == slot.target)
         });
     }
 
     fn new_slot(&self, target: &Arc<Target>) -> Slot {
-        let expires = deadline_in(&*self.clock, CONNECTION_AGE_MAX);
+        let expires = Mutex::new(deadline_in(&*self.clock, CONNECTION_AGE_MAX));
         Slot { target: Arc::clone(target), expires, link: Link::Closed.into() }
     }
 
@@ -111,9 +142,13 @@ impl Connections {
         let too_late = || format!("the target did not acknowledge within {SEND_TIMEOUT:?}");
         let publisher = timeout_at(&*self.clock, deadline, self.publisher(slot)).await;
         let publisher = publisher.ok_or_else(too_late)?.map_err(|it| printable(&it))?;
+        if publisher.is_blocked() {
+            return Err(BLOCKED.to_owned());
+        }
         let error = match timeout_at(&*self.clock, deadline, publisher.publish(message)).await {
             Some(Ok(())) => return Ok(()),
             Some(Err(error)) => error,
+            None if publisher.is_blocked() => return Err(BLOCKED.to_owned()),
             // Each request to a webhook has its own connection, so other keys are not affected.
             None if slot.target.kind() == TargetKind::Webhook => PublishError::Rejected(too_late()),
             None => PublishError::Disconnected(too_late()),

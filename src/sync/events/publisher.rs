@@ -40,6 +40,12 @@ pub trait Publisher: Send + Sync + 'static {
     /// # Errors
     /// Returns an error if the target has not acknowledged the message.
     async fn publish(&self, message: &EventMessage) -> Result<(), PublishError>;
+
+    /// Returns whether the broker is alive, but has announced that it does not read this connection.
+    #[doc(hidden)]
+    fn is_blocked(&self) -> bool {
+        false
+    }
 }
 
 /// The source of connections to Kafka, NATS and AMQP brokers.
