@@ -415,6 +415,21 @@ pub const NAMED: &[Bug] = &[
         "a served object is not counted",
     ),
     test(
+        ("proxy-denial-means-plain", "Any rejection of the probe selects plain replication."),
+        ("strong", "confirmations::denial_by_a_proxy_causes_no_plain_copy"),
+        "an inexact copy counts as completed",
+    ),
+    test(
+        ("bare-status-proves-absence", "A 404 without an error code acknowledges a deletion."),
+        ("strong", "confirmations::deletion_stays_pending_after_a_404_without_an_error_code"),
+        "a deletion is lost",
+    ),
+    test(
+        ("encryption-not-probed", "An encrypted object is sent before the destination is probed."),
+        ("strong", "confirmations::encrypted_object_is_not_sent_to_a_store_that_does_not_encrypt"),
+        "the destination stores plaintext",
+    ),
+    test(
         ("destination-assumed-sorted", "A plain verification assumes byte order."),
         ("strong", "foreign_store::verification_reports_each_difference_once"),
         "false differences",

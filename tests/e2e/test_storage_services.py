@@ -86,12 +86,15 @@ def test_attributes_are_replicated_or_reported(m: Migration, product: str) -> No
         m.new.put_object(**m.at(key, Body=b"data", **options))
     objects = dict.fromkeys(attributes, b"data") | {"parts": put_parts(m.new, m.name, "parts", [5 * MIB, 6 * MIB, 1])}
     expected = dict.fromkeys(attributes, "different") if product == "garage" else {}
+    if product == "garage":
+        expected["encrypted"] = "missing"
 
     for flags in (["--repair"], []):
         assert bool(settle(m.node, m.name)["last_error"]) == bool(expected)
         assert {key for key in objects if status_of(m.new, m.name, key) != "COMPLETED"} == expected.keys()
         assert verify(m.node, m.name, *flags)[1] == expected
-    assert stored(m.old, m.name) == objects
+    assert stored(m.old, m.name) == {key: body for key, body in objects.items() if expected.get(key) != "missing"}
+    assert "Uploads" not in m.old.list_multipart_uploads(Bucket=m.name)
 
 
 def test_an_object_that_only_the_destination_has_survives_a_similar_key(m: Migration) -> None:

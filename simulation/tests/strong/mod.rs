@@ -2,6 +2,7 @@
 //! that a client has observed remains visible through every node.
 
 mod changes;
+mod confirmations;
 mod contention;
 mod corruption;
 mod damage;

@@ -86,6 +86,7 @@ impl Replicator {
         let (support, is_exact) = match (probed, support) {
             // An exact replica needs the same versioning state, and cannot name a KMS key.
             (Ok(peer), _) => {
+                destination.experience.trust_encryption();
                 let has_key =
                     subscription.replication_rules().iter().any(|it| it.kms_key.is_some());
                 (Support::Exact, peer.is_versioned == bucket.is_versioned() && !has_key)

@@ -66,6 +66,11 @@ impl RemoteError {
         Self::Malformed(problem.to_owned())
     }
 
+    /// Returns the error for a 2xx response that no S3 server would send.
+    pub(super) fn foreign() -> Self {
+        Self::malformed("it is not an S3 response, so a proxy may have sent it")
+    }
+
     /// Returns the HTTP status, if the endpoint rejected the request.
     #[must_use]
     pub const fn status(&self) -> Option<u16> {
@@ -101,7 +106,8 @@ impl RemoteError {
         match self {
             Self::Transport(error) => !matches!(error, TransportError::Odd(_)),
             Self::Malformed(_) => true,
-            Self::Rejected { status: 413 | 414 | 431, .. } => false,
+            // Without an error document, the limit is that of a proxy, which an operator can raise.
+            Self::Rejected { status: 413 | 414 | 431, code, .. } => code.is_empty(),
             Self::Rejected { status, code, .. } => {
                 *status != 400 || !PERMANENT_CODES.contains(&code.as_str())
             }

@@ -10,6 +10,7 @@
 //! 2. A key is sent as it is. Dot segments and repeated slashes are not normalised.
 //! 3. The remote endpoint is not trusted: every buffered response has a size limit, and an
 //!    incomplete or unexpected document is an error and never an empty result.
+//! 4. A 2xx status alone confirms nothing, because a proxy can send it. Reads bypass HTTP caches.
 
 mod error;
 mod listing;
@@ -25,6 +26,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use http::response::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri, header};
 
 use quorate_base::codec::Md5;
@@ -48,6 +50,9 @@ const ERROR_BYTES_MAX: usize = 64 << 10;
 /// Time limit for reading a document, so that an endless trickle cannot hold a caller forever.
 /// CompleteMultipartUpload may send whitespace for several minutes.
 const DOCUMENT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// Header that identifies a response of an S3 server. Garage does not send it.
+const REQUEST_ID: &str = "x-amz-request-id";
 
 /// Request to the remote bucket or to one of its objects.
 pub struct S3Request {
@@ -234,6 +239,13 @@ impl S3Client {
         self.endpoint.is_encrypted() || (is_loopback && !self.outbound.is_proxied())
     }
 
+    /// Returns whether requests pass through an HTTP proxy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_proxied(&self) -> bool {
+        self.outbound.is_proxied()
+    }
+
     /// Signs and sends `request`, and returns the response whatever its status.
     ///
     /// # Errors
@@ -244,7 +256,15 @@ impl S3Client {
     ) -> Result<Response<OutboundBody>, RemoteError> {
         let signer = self.signers.signer().await?;
         let request = self.sign(&signer, request)?;
-        Ok(self.outbound.send(request).await?)
+        let is_read = request.method().is_safe();
+        let response = self.outbound.send(request).await?;
+        // Some proxies send an age of zero with every response that they forward.
+        if is_read && response.headers().get(header::AGE).is_some_and(|age| age != "0") {
+            return Err(RemoteError::malformed(
+                "it comes from a cache that ignores 'Cache-Control: no-cache'; bypass that cache",
+            ));
+        }
+        Ok(response)
     }
 
     /// Signs and sends `request`, and returns the response if its status is 2xx.
@@ -262,12 +282,26 @@ impl S3Client {
     /// Sends `request`, discards the response body and returns the response headers.
     ///
     /// # Errors
-    /// Returns an error unless the status is 2xx.
+    /// Returns an error unless the status is 2xx, or if a PUT or DELETE returns a body that is not an
+    /// S3 result.
     pub async fn execute(&self, request: S3Request) -> Result<HeaderMap, RemoteError> {
+        Ok(self.exchange(request).await?.headers)
+    }
+
+    async fn exchange(&self, request: S3Request) -> Result<Parts, RemoteError> {
+        let is_write = matches!(request.method, Method::PUT | Method::DELETE);
         let (parts, body) = self.send(request).await?.into_parts();
         // Reading the body to its end lets the pool reuse the connection.
-        self.read(body, ERROR_BYTES_MAX).await?;
-        Ok(parts.headers)
+        let body = self.read(body, ERROR_BYTES_MAX).await?;
+        if !is_write || body.trim_ascii().is_empty() {
+            return Ok(parts);
+        }
+        match XmlElement::parse(&body) {
+            Ok(root) if root.name == "Error" => Err(RemoteError::rejected(500, Some(&root))),
+            Ok(root) if root.name.ends_with("Result") => Ok(parts),
+            _ if parts.headers.contains_key(REQUEST_ID) => Ok(parts),
+            _ => Err(RemoteError::foreign()),
+        }
     }
 
     /// Sends `request` and parses the response, whose root element must be named `root`.
@@ -322,6 +356,12 @@ impl S3Client {
         if matches!(request.method, Method::PUT | Method::POST) {
             headers.entry(header::CONTENT_LENGTH).or_insert(HeaderValue::from_static("0"));
         }
+        if request.method.is_safe() {
+            let fresh = HeaderValue::from_static("no-cache, no-store");
+            headers.entry(header::CACHE_CONTROL).or_insert(fresh);
+        }
+        // Squid rewrites this header, which would invalidate a signature that covers it.
+        let unsigned = if self.is_proxied() { headers.remove(header::CACHE_CONTROL) } else { None };
         let mut builder = Request::builder().method(request.method).uri(format!(
             "{}{}",
             self.endpoint,
@@ -335,7 +375,11 @@ impl S3Client {
         }
         let built = builder.header(header::HOST, self.endpoint.host()).body(request.body);
         let built = built.map_err(|error| TransportError::Odd(error.to_string()))?;
-        let signed = signer.sign(built, self.clock.wall());
-        signed.map_err(|error| TransportError::Odd(error.to_string()))
+        // Malformed credentials are no reason to give up on the object.
+        let mut signed = signer.sign(built, self.clock.wall()).map_err(|error| {
+            TransportError::Unreached(format!("cannot sign the request: {error}"))
+        })?;
+        signed.headers_mut().extend(unsigned.map(|value| (header::CACHE_CONTROL, value)));
+        Ok(signed)
     }
 }

@@ -13,7 +13,7 @@ use quorate_base::env::UnixMillis;
 
 use super::error::RemoteError;
 use super::listing::is_truncated;
-use super::{S3Client, S3Request};
+use super::{REQUEST_ID, S3Client, S3Request};
 
 /// Stall timeout of CompleteMultipartUpload, during which some endpoints send nothing.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(5 * 60);
@@ -108,6 +108,12 @@ fn is_decompressed(headers: &HeaderMap) -> bool {
         && !headers.contains_key("content-encoding")
 }
 
+/// Checks that a successful response about an object's data comes from an S3 server.
+fn check_origin(headers: &HeaderMap) -> Result<&HeaderMap, RemoteError> {
+    let is_from_s3 = headers.contains_key("etag") || headers.contains_key(REQUEST_ID);
+    is_from_s3.then_some(headers).ok_or_else(RemoteError::foreign)
+}
+
 impl S3Client {
     /// Sends a GetObject or HeadObject request, and returns the response for the stored bytes.
     ///
@@ -129,10 +135,12 @@ impl S3Client {
         let is_transformed =
             text(response.headers(), "etag").is_some_and(|it| it.starts_with("W/"));
         if !is_transformed && !is_decompressed(response.headers()) {
+            check_origin(response.headers())?;
             return Ok(response);
         }
         drop(response);
         let response = Box::pin(self.send(again.header("accept-encoding", "gzip"))).await?;
+        check_origin(response.headers())?;
         match has_body && is_decompressed(response.headers()) {
             true => Err(RemoteError::malformed("the object is only served decompressed")),
             false => Ok(response),
@@ -214,7 +222,7 @@ impl S3Client {
         length: u64,
     ) -> Result<Written, RemoteError> {
         let request = S3Request::new(Method::PUT, key).headers(headers).body(body, length);
-        Ok(Written::of(&self.execute(request).await?))
+        Ok(Written::of(check_origin(&self.execute(request).await?)?))
     }
 
     /// Deletes an object or one version. Deleting a key that does not exist succeeds.
@@ -227,8 +235,13 @@ impl S3Client {
         version_id: Option<&str>,
     ) -> Result<Written, RemoteError> {
         let request = S3Request::new(Method::DELETE, key).optional_query("versionId", version_id);
-        match self.execute(request).await {
-            Ok(headers) => Ok(Written::of(&headers)),
+        match self.exchange(request).await {
+            Ok(it)
+                if it.status == StatusCode::NO_CONTENT || it.headers.contains_key(REQUEST_ID) =>
+            {
+                Ok(Written::of(&it.headers))
+            }
+            Ok(_) => Err(RemoteError::foreign()),
             Err(error) if error.is_missing_object() => Ok(Written::default()),
             Err(error) => Err(error),
         }
@@ -265,7 +278,7 @@ impl S3Client {
             .query("uploadId", upload_id)
             .headers(headers)
             .body(body, length);
-        let etag = Written::of(&self.execute(request).await?).etag;
+        let etag = Written::of(check_origin(&self.execute(request).await?)?).etag;
         Ok(RemotePart { number, etag, size: length })
     }
 

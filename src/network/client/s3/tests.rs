@@ -28,7 +28,10 @@ impl Outbound for Scripted {
         request: Request<OutboundBody>,
     ) -> Result<Response<OutboundBody>, TransportError> {
         self.uris.lock().push(request.uri().to_string());
-        let response = Response::builder().status(self.status).header("content-length", "10");
+        let mut response = Response::builder().status(self.status).header("content-length", "10");
+        if request.headers().contains_key("range") {
+            response = response.header("etag", "e");
+        }
         Ok(response.body(full_body(self.body.clone())).unwrap())
     }
 }
@@ -74,6 +77,8 @@ async fn only_a_rejection_of_the_object_is_permanent() {
         (400, "KeyTooLongError", false),
         (501, "NotImplemented", true),
         (400, "ExpiredToken", true),
+        (413, "EntityTooLarge", false),
+        (413, "", true),
     ] {
         let failure = client(status, &error(code)).0.delete_object("k", None).await.unwrap_err();
 
@@ -100,6 +105,22 @@ async fn a_response_that_ignores_the_request_is_rejected() {
 
     assert!(matches!(listed, Err(RemoteError::Malformed(_))));
     assert!(matches!(ranged, Err(RemoteError::Malformed(_))));
+}
+
+#[tokio::test]
+async fn a_success_status_alone_confirms_nothing() {
+    for body in ["", "<html>Sign in</html>"] {
+        let (client, _) = client(200, body);
+
+        let failures = [
+            client.put_object("k", HeaderMap::new(), full_body("x"), 1).await.err(),
+            client.delete_object("k", None).await.err(),
+            client.head_object("k", None).await.err(),
+        ];
+
+        assert!(failures.iter().all(|it| *it == Some(RemoteError::foreign())), "{failures:?}");
+    }
+    assert!(client(200, "<html>Sign in</html>").0.put_tags("k", None, &[]).await.is_err());
 }
 
 proptest! {

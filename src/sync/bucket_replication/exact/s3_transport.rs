@@ -6,8 +6,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, Response};
 
+use crate::bucket_replication::plain::is_invalid_request;
+use quorate_base::env::mutation::has_bug;
 use quorate_network::client::outbound::{full_body, read_body, stream_body};
-use quorate_network::client::s3::{S3Client, S3Request};
+use quorate_network::client::s3::{RemoteError, S3Client, S3Request};
 
 use super::frame::is_response;
 use super::peer::{ExactError, ExactPeer, ExactRequest, ExactTransport, RESPONSE_BYTES_MAX};
@@ -32,6 +34,28 @@ fn retry(error: impl ToString) -> ExactError {
     ExactError::Retry(error.to_string())
 }
 
+impl S3Transport {
+    /// Decides whether `rejection` shows that the destination lacks the protocol. A proxy's denial must
+    /// not cause inexact copies, so an unclear response counts only if another product lists the bucket.
+    async fn classify(&self, rejection: RemoteError) -> ExactError {
+        // Amazon S3 takes the request for a malformed form upload.
+        if is_invalid_request(&rejection)
+            || matches!(rejection.code(), "PreconditionFailed" | "RequestIsNotMultiPartContent")
+            || has_bug("proxy-denial-means-plain")
+        {
+            return ExactError::Unsupported;
+        }
+        let request = S3Request::bucket(Method::GET).query("list-type", "2").query("max-keys", "1");
+        match self.0.document(request, "ListBucketResult").await {
+            Ok((headers, _)) if headers.keys().any(|it| it.as_str().starts_with("x-quorate-")) => {
+                retry(format!("a proxy may block POST requests to the destination: {rejection}"))
+            }
+            Ok(_) => ExactError::Unsupported,
+            Err(error) => retry(error),
+        }
+    }
+}
+
 #[async_trait]
 impl ExactTransport for S3Transport {
     async fn exchange(&self, request: ExactRequest) -> Result<Bytes, ExactError> {
@@ -47,11 +71,12 @@ impl ExactTransport for S3Transport {
         // Other servers reject the unknown request in many ways. An error of a Quorate cluster, such
         // as a missing permission, must not make the caller fall back to inexact copies.
         let is_supported = parts.headers.contains_key(SUPPORT_HEADER);
-        match parts.status.as_u16() {
-            200..=299 | 400..=407 | 409..=428 | 501 if !is_supported => {
-                Err(ExactError::Unsupported)
+        let rejection = self.0.rejection(Response::from_parts(parts, full_body(body))).await;
+        match rejection.status() {
+            Some(200..=299 | 400..=407 | 409..=428 | 501) if !is_supported => {
+                Err(Box::pin(self.classify(rejection)).await)
             }
-            _ => Err(retry(self.0.rejection(Response::from_parts(parts, full_body(body))).await)),
+            _ => Err(retry(rejection)),
         }
     }
 

@@ -8,11 +8,12 @@ use futures_util::FutureExt as _;
 use http::{HeaderMap, Method};
 
 use quorate_catalog::{LegalHold, ObjectRecord};
-use quorate_network::client::s3::{RemoteError, RemoteHead, S3Request};
+use quorate_network::client::s3::{RemoteHead, S3Request};
 use quorate_network::signature::dates;
 use quorate_registry::{Retention, RetentionMode};
 
-use super::headers::{has_simplified_headers, lacks_encryption, set};
+use super::evidence::is_unsupported;
+use super::headers::{has_other_cache_control, has_simplified_headers, set};
 use super::{PlainDelivery, PlainError};
 
 const MODE: &str = "x-amz-object-lock-mode";
@@ -23,12 +24,9 @@ const HOLD: &str = "x-amz-object-lock-legal-hold";
 pub(super) const TAGS_LEFT_OUT: &str = "the destination does not support tags";
 pub(super) const HEADERS_CHANGED: &str =
     "the destination rejects repeated spaces or non-ASCII text in a header";
-pub(super) const UNENCRYPTED: &str = "the destination did not encrypt it";
-
-/// Returns whether the error of a tagging request shows that the endpoint has no tags.
-pub(crate) fn lacks_tagging(error: &RemoteError) -> bool {
-    matches!(error.status(), Some(405 | 501)) || error.code() == "NotImplemented"
-}
+const UNENCRYPTED: &str = "the destination did not encrypt it";
+const CACHE_CONTROL_CHANGED: &str =
+    "the proxy changed its Cache-Control header; give the target an https URL";
 
 /// Returns whether `stored` has exactly the tags of `record`.
 pub(super) fn has_tags_of(stored: &[(String, String)], record: &ObjectRecord) -> bool {
@@ -77,13 +75,25 @@ impl PlainDelivery<'_> {
             return tagged;
         }
         self.send_locks(record, head, version).boxed().await?;
-        if lacks_encryption(head, record) {
+        self.check_headers(record, head).and(tagged)
+    }
+
+    /// Checks the attributes of the replica `head` that only another upload could change.
+    pub(super) fn check_headers(
+        &self,
+        record: &ObjectRecord,
+        head: &RemoteHead,
+    ) -> Result<(), PlainError> {
+        if record.encryption.is_some() && !self.shows_encryption(&head.headers) {
             return Err(PlainError::Incomplete(UNENCRYPTED));
         }
         if has_simplified_headers(head, record) {
             return Err(PlainError::Incomplete(HEADERS_CHANGED));
         }
-        tagged
+        if self.client.is_proxied() && has_other_cache_control(head, record) {
+            return Err(PlainError::Incomplete(CACHE_CONTROL_CHANGED));
+        }
+        Ok(())
     }
 
     async fn send_tags(
@@ -109,7 +119,7 @@ impl PlainDelivery<'_> {
         };
         match sent {
             Ok(()) => Ok(()),
-            Err(error) if !lacks_tagging(&error) => Err(error.into()),
+            Err(error) if !is_unsupported(&error) => Err(error.into()),
             Err(_) if tags.is_empty() => Ok(()),
             Err(_) => Err(PlainError::Incomplete(TAGS_LEFT_OUT)),
         }
@@ -173,7 +183,7 @@ impl PlainDelivery<'_> {
         let request = S3Request::bucket(Method::GET).query("object-lock", "");
         match self.client.document(request, "ObjectLockConfiguration").await {
             Ok((_, document)) => Ok(document.text_of("ObjectLockEnabled") == Some("Enabled")),
-            Err(error) if error.code() == "NoSuchBucket" => Err(error.into()),
+            Err(error) if matches!(error.code(), "" | "NoSuchBucket") => Err(error.into()),
             Err(error) if matches!(error.status(), Some(404 | 405 | 501)) => Ok(false),
             Err(error) => Err(error.into()),
         }

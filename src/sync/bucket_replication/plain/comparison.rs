@@ -24,7 +24,8 @@ use quorate_network::client::s3::{ListQuery, RemoteError, RemoteObject, S3Client
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ReplicationRule, Subscription, Tags};
 
-use super::attributes::{has_tags_of, lacks_tagging};
+use super::attributes::has_tags_of;
+use super::evidence::{confirm_absence, is_denied, is_unsupported};
 use super::headers::{digest, is_replica_of};
 use super::{PlainError, Remote, existing};
 
@@ -206,6 +207,12 @@ impl Comparer<'_> {
         let ours = self.current(key).await?;
         let remote = Remote::read(self.client, key.as_str()).await?;
         let kind = match (&ours, remote.head()) {
+            (None, None) if matches!(remote, Remote::Absent) => {
+                return match confirm_absence(self.client, key.as_str(), None).await {
+                    Err(PlainError::Changed) => Ok(Finding::Pending),
+                    confirmed => confirmed.map(|()| Finding::Equal),
+                };
+            }
             (None, None) => return Ok(Finding::Equal),
             (Some(ours), Some(theirs)) if is_replica_of(theirs, ours) => {
                 if self.has_same_tags(ours).boxed().await? && !self.has_failed(key).await? {
@@ -231,9 +238,9 @@ impl Comparer<'_> {
             return Ok(true);
         }
         match self.client.get_tags(record.key.as_str(), None).await {
-            Err(error) if lacks_tagging(&error) || error.is_missing_object() => Ok(false),
+            Err(error) if is_unsupported(&error) || error.is_missing_object() => Ok(false),
             // Credentials that may write tags need not be allowed to read them.
-            Err(error) if error.status() == Some(403) => Ok(true),
+            Err(error) if is_denied(&error) => Ok(true),
             stored => Ok(has_tags_of(&stored?, record)),
         }
     }

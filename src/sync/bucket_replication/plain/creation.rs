@@ -13,7 +13,8 @@ use quorate_network::client::TransportError;
 use quorate_network::client::s3::RemoteError;
 use quorate_registry::settings::ReplicationRule;
 
-use super::attributes::{HEADERS_CHANGED, TAGS_LEFT_OUT, UNENCRYPTED, lacks_tagging};
+use super::attributes::{HEADERS_CHANGED, TAGS_LEFT_OUT};
+use super::evidence::{confirm_absence, confirmed_head, is_denied, is_unsupported};
 use super::{PlainDelivery, PlainError, Remote, headers};
 use crate::bucket_replication::replicator::{UNREADABLE, is_readable_by_owner};
 
@@ -45,25 +46,29 @@ impl PlainDelivery<'_> {
         let term = headers::term_of(bucket);
         let mut headers = headers::of_object(&reader.head, rule, change.sequencer, term.as_deref());
         headers.extend(self.lock_headers(&reader.head).boxed().await?);
-        let result = self.upload_with_tags(&reader, headers, remote).boxed().await;
+        let may_be_rewritten = self.client.is_proxied() && headers.contains_key("cache-control");
+        let mut result = self.require_encryption(&reader.head, &headers).boxed().await;
+        if result.is_ok() {
+            result = self.upload_with_tags(&reader, headers, remote).boxed().await;
+        }
         if let Err(PlainError::Remote(error @ RemoteError::Rejected { .. })) = &result {
             self.experience.record_rejection(key, error.to_string(), clock.monotonic());
         }
         result?;
-        self.confirm_encryption(&reader.head).boxed().await
+        if may_be_rewritten || self.doubts_encryption(&reader.head) {
+            self.check_new_replica(&reader.head).boxed().await?;
+        }
+        Ok(())
     }
 
-    /// Checks a new replica, until the destination has proved that it encrypts. Garage does not.
-    async fn confirm_encryption(&self, record: &ObjectRecord) -> Result<(), PlainError> {
-        if record.encryption.is_none() || self.experience.encrypts.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-        let remote = Remote::read(self.client, record.key.as_str()).await?;
-        if let Some(head) = remote.head().filter(|head| headers::is_replica_of(head, record)) {
-            if headers::lacks_encryption(head, record) {
-                return Err(PlainError::Incomplete(UNENCRYPTED));
+    /// Reads the headers of a new replica back, unless it has already been replaced.
+    async fn check_new_replica(&self, record: &ObjectRecord) -> Result<(), PlainError> {
+        let head = confirmed_head(self.client, record.key.as_str(), None).await?;
+        if let Some(head) = head.filter(|head| headers::is_replica_of(head, record)) {
+            self.check_headers(record, &head)?;
+            if record.encryption.is_some() {
+                self.experience.trust_encryption();
             }
-            self.experience.encrypts.store(true, Ordering::Relaxed);
         }
         Ok(())
     }
@@ -80,7 +85,7 @@ impl PlainDelivery<'_> {
             return self.upload_with_fallbacks(reader, headers, remote).boxed().await;
         }
         let key = self.request.key.as_str();
-        if self.client.get_tags(key, None).await.is_err_and(|error| lacks_tagging(&error)) {
+        if self.client.get_tags(key, None).await.is_err_and(|error| is_unsupported(&error)) {
             headers.remove(TAGGING);
             self.upload_with_fallbacks(reader, headers, remote).boxed().await?;
             return Err(PlainError::Incomplete(TAGS_LEFT_OUT));
@@ -91,7 +96,7 @@ impl PlainDelivery<'_> {
                 self.experience.stores_tags.store(true, Ordering::Relaxed)
             }
             // Credentials that may write tags need not be allowed to read them.
-            Err(error) if error.status() == Some(403) => {}
+            Err(error) if is_denied(&error) => {}
             _ => return self.complete_attributes(&reader.head).boxed().await,
         }
         Ok(())
@@ -102,6 +107,9 @@ impl PlainDelivery<'_> {
         let remote = self.read_remote().await?;
         match remote.head().filter(|head| headers::is_replica_of(head, record)) {
             Some(head) => self.send_attributes(record, head, None).await,
+            None if matches!(remote, Remote::Absent) => {
+                confirm_absence(self.client, record.key.as_str(), None).await
+            }
             None => Ok(()),
         }
     }

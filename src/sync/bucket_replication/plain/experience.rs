@@ -1,7 +1,7 @@
 //! The behavior that a node has observed at one plain destination. A change of the target resets it.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -38,6 +38,11 @@ pub(in crate::bucket_replication) struct Experience {
 }
 
 impl Experience {
+    /// Records that the destination honors requests for encryption, as every Quorate cluster does.
+    pub(in crate::bucket_replication) fn trust_encryption(&self) {
+        self.encrypts.store(true, Ordering::Relaxed);
+    }
+
     /// Returns the latest rejection of `key`, if it is too recent for another upload.
     pub(super) fn recent_rejection(&self, key: &Key, now: Monotonic) -> Option<String> {
         self.pauses.lock().get(key).filter(|it| now < it.until).map(|it| it.reason.clone())

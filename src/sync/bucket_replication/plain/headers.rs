@@ -1,5 +1,8 @@
 //! The headers of a replica, including the user metadata that records its origin.
 
+use std::collections::BTreeSet;
+
+use http::header::CACHE_CONTROL;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use ring::digest::{Context, SHA256};
 
@@ -94,7 +97,10 @@ pub(super) fn is_replica_of(head: &RemoteHead, record: &ObjectRecord) -> bool {
     let has_same_content = || {
         let own = stored(record);
         head.etag == record.etag
-            && own.iter().all(|(name, value)| head.headers.get(name) == Some(value))
+            && own.iter().all(|(name, value)| {
+                *name == CACHE_CONTROL || head.headers.get(name) == Some(value)
+            })
+            && !has_other_cache_control(head, record)
             && head.headers.keys().filter(is_user_metadata).all(|name| own.contains_key(name))
     };
     // A local object that is itself a replica must not bounce back to its origin.
@@ -144,12 +150,19 @@ pub(super) fn has_simplified_headers(head: &RemoteHead, record: &ObjectRecord) -
     })
 }
 
-/// Returns whether the destination has ignored the request to encrypt the replica `head`. Cloudflare
-/// R2 and Google Cloud Storage encrypt every object, and need not report it.
-pub(super) fn lacks_encryption(head: &RemoteHead, record: &ObjectRecord) -> bool {
-    record.encryption.is_some()
-        && head.header("x-amz-server-side-encryption").is_none()
-        && !matches!(head.header("server"), Some("cloudflare" | "UploadServer"))
+/// Returns the directives of a `Cache-Control` header, whose order, case and spacing have no meaning.
+fn directives(value: &HeaderValue) -> BTreeSet<Vec<u8>> {
+    value
+        .as_bytes()
+        .split(|it| *it == b',')
+        .map(|it| it.trim_ascii().to_ascii_lowercase())
+        .collect()
+}
+
+/// Returns whether the replica `head` has other caching directives than `record` specifies.
+pub(super) fn has_other_cache_control(head: &RemoteHead, record: &ObjectRecord) -> bool {
+    let ours = stored(record).get(CACHE_CONTROL).map(directives);
+    ours.is_some() && ours != head.headers.get(CACHE_CONTROL).map(directives)
 }
 
 /// Sets a header, unless `value` is not valid in HTTP.

@@ -14,6 +14,7 @@ use quorate_base::types::Key;
 use quorate_catalog::ObjectRecord;
 use quorate_network::client::s3::S3Request;
 
+use super::evidence::{confirmed_head, is_denied, is_invalid_request};
 use super::headers::{has_source_key, is_replica_of};
 use super::{PlainDelivery, PlainError, existing};
 
@@ -38,7 +39,11 @@ impl PlainDelivery<'_> {
     pub(super) async fn run_irregular(&self) -> Result<(), PlainError> {
         let result = match self.other_name().boxed().await {
             Ok(None) => return self.run_rounds().await,
-            Ok(Some(name)) => self.run_renamed(&name).boxed().await,
+            Ok(Some(name)) => match self.run_renamed(&name).boxed().await {
+                // The destination has rejected a change of an object that it does store.
+                Err(error @ PlainError::Remote(_)) => return Err(error),
+                result => result,
+            },
             Err(error) => Err(error),
         };
         let is_deletion = self.request.change.summary.kind.is_deletion();
@@ -54,7 +59,7 @@ impl PlainDelivery<'_> {
     /// Keeps a copy of the data under `name`, unless either side has another object with that key.
     async fn run_renamed(&self, name: &Key) -> Result<(), PlainError> {
         // The destination may have the only copy of an object that the source has deleted.
-        let occupant = self.client.head_object(name.as_str(), None).await?;
+        let occupant = confirmed_head(self.client, name.as_str(), None).await?;
         let is_own = |head| has_source_key(head, self.request.key.as_str());
         match (&occupant, self.source_object(name).await?) {
             (None, None) => {}
@@ -93,11 +98,11 @@ impl PlainDelivery<'_> {
         let request = S3Request::new(Method::POST, key).query("uploads", "");
         let started = match self.client.document(request, "InitiateMultipartUploadResult").await {
             // Without its leading slashes, this key addresses the bucket.
-            Err(error) if matches!(error.status(), Some(400 | 405)) && separators(key) == key => {
+            Err(error) if is_invalid_request(&error) && separators(key) == key => {
                 return Err(unstorable);
             }
             // A policy can demand headers that only the real upload has.
-            Err(error) if error.status() == Some(403) => {
+            Err(error) if is_denied(&error) => {
                 if self.is_product("SeaweedFS").await? {
                     return Err(error.into());
                 }
@@ -118,14 +123,17 @@ impl PlainDelivery<'_> {
 
     /// Returns whether the destination's `Server` header starts with `name`.
     pub(super) async fn is_product(&self, name: &str) -> Result<bool, PlainError> {
-        // A denial names the server too.
-        let response = self.client.send_unchecked(S3Request::bucket(Method::HEAD)).await?;
-        if response.status().is_server_error() {
-            return Err(self.client.rejection(response).await.into());
-        }
-        Ok(response
+        let request = S3Request::bucket(Method::GET).query("list-type", "2").query("max-keys", "1");
+        let response = self.client.send_unchecked(request).await?;
+        let is_named = response
             .headers()
             .get("server")
-            .is_some_and(|it| it.as_bytes().starts_with(name.as_bytes())))
+            .is_some_and(|it| it.as_bytes().starts_with(name.as_bytes()));
+        if response.status().is_success() {
+            return Ok(is_named);
+        }
+        // The destination's own denial names the server too, but that of a proxy does not.
+        let error = self.client.rejection(response).await;
+        if is_denied(&error) { Ok(is_named) } else { Err(error.into()) }
     }
 }

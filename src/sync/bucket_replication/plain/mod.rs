@@ -19,6 +19,8 @@
 mod attributes;
 mod comparison;
 mod creation;
+mod encryption;
+mod evidence;
 mod experience;
 mod headers;
 mod keys;
@@ -32,17 +34,19 @@ use http::HeaderMap;
 
 use quorate_base::env::mutation::has_bug;
 use quorate_catalog::{
-    Catalog, CatalogError, DeliveryError, DeliveryRequest, ObjectReader, VersionId,
+    Catalog, CatalogError, DeliveryError, DeliveryRequest, ObjectReader, ObjectRecord, VersionId,
 };
 use quorate_network::client::s3::{RemoteError, RemoteHead, S3Client};
 use quorate_registry::settings::{EventKind, ReplicationRule, Tags};
 
-pub(crate) use attributes::lacks_tagging;
 pub(super) use comparison::compare;
+pub(super) use evidence::is_invalid_request;
+pub(crate) use evidence::is_unsupported as lacks_tagging;
 pub(super) use experience::Experience;
 pub(crate) use keys::is_irregular_key;
 pub(super) use upload::OpenUploads;
 
+use evidence::{confirm_absence, confirm_unreadable, confirmed_head, is_denied, is_unsupported};
 use headers::Origin;
 
 /// The number of times that a delivery starts again because one side changed in the meantime.
@@ -119,20 +123,22 @@ pub(super) fn existing<T>(found: Result<T, CatalogError>) -> Result<Option<T>, C
 /// The destination's current object under a key.
 enum Remote {
     Present(Box<RemoteHead>),
+    /// The status was 404. That suffices for a conditional upload, but not for omitting a write.
     Absent,
-    /// The destination rejected the HEAD as invalid, without saying why. Only a write reveals
-    /// whether the key or the request is at fault.
+    /// The destination cannot store the key, or cannot describe its object without a customer key.
     Unknown,
 }
 
 impl Remote {
-    async fn read(client: &S3Client, key: &str) -> Result<Self, RemoteError> {
+    async fn read(client: &S3Client, key: &str) -> Result<Self, PlainError> {
         match client.head_object(key, None).await {
             Ok(found) => Ok(found.map_or(Self::Absent, |head| Self::Present(Box::new(head)))),
-            Err(error) if error.status() == Some(400) => Ok(Self::Unknown),
+            Err(error) if error.status() == Some(400) => {
+                confirm_unreadable(client, key).await.map(|()| Self::Unknown)
+            }
             // Garage takes a key of only slashes for the bucket.
             Err(RemoteError::Malformed(_)) if key.bytes().all(|it| it == b'/') => Ok(Self::Unknown),
-            Err(error) => Err(error),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -273,7 +279,7 @@ impl PlainDelivery<'_> {
             Some(reader) => {
                 let Some(rule) = self.rule(&reader.head.settings.tags) else { return Ok(()) };
                 let remote = self.read_remote().await?;
-                match remote.head().filter(|head| headers::is_replica_of(head, &reader.head)) {
+                match remote.head().filter(|head| self.keeps(head, &reader.head)) {
                     Some(head) => return self.send_attributes(&reader.head, head, None).await,
                     None => outcome = self.send_object(reader, rule, &remote).boxed().await,
                 }
@@ -284,8 +290,7 @@ impl PlainDelivery<'_> {
             None if self.may_have_expired().boxed().await? => return Ok(()),
             None if self.rule(&Tags::default()).is_some_and(|rule| rule.delete_markers) => {
                 match self.read_remote().await? {
-                    // The response to HEAD is the same if the bucket is missing.
-                    Remote::Absent => return Ok(self.client.head_bucket().await.map(drop)?),
+                    Remote::Absent => return confirm_absence(self.client, key, None).await,
                     Remote::Present(head) if self.outlives_deletion(&head).boxed().await? => {
                         return Ok(());
                     }
@@ -302,6 +307,13 @@ impl PlainDelivery<'_> {
         }
         let later = self.catalog.has_later_change(bucket, key, subscription.id, change.sequencer);
         if later.boxed().await? { outcome } else { Err(PlainError::Changed) }
+    }
+
+    /// Returns whether `head` needs no upload. A repair replaces a replica that a proxy has changed.
+    fn keeps(&self, head: &RemoteHead, record: &ObjectRecord) -> bool {
+        let is_repair = self.request.change.summary.kind == EventKind::Existing;
+        headers::is_replica_of(head, record)
+            && !(is_repair && headers::has_other_cache_control(head, record))
     }
 
     /// Reads the destination's current object, unless this site is too outdated to replace it. A
@@ -373,12 +385,11 @@ impl PlainDelivery<'_> {
             Origin::of(head).is_none_or(|origin| origin.sequencer < change.sequencer)
         };
         match change.summary.kind {
-            EventKind::DeleteMarker => {
-                let remote = self.read_remote().await?;
-                if remote.head().is_some_and(is_older) {
-                    self.client.delete_object(key, None).await?;
-                }
-            }
+            EventKind::DeleteMarker => match self.read_remote().await? {
+                Remote::Absent => confirm_absence(self.client, key, None).await?,
+                Remote::Present(head) if !is_older(&head) => {}
+                _ => drop(self.client.delete_object(key, None).await?),
+            },
             EventKind::Delete => {
                 for (id, _) in self.replicas_of(version).boxed().await? {
                     self.client.delete_object(key, Some(&id)).await?;
@@ -395,7 +406,12 @@ impl PlainDelivery<'_> {
                 let Some(rule) = self.rule(&reader.head.settings.tags) else { return Ok(()) };
                 let remote = self.read_remote().await?;
                 let is_new = match remote.head() {
-                    Some(head) => is_older(head) && !headers::is_replica_of(head, &reader.head),
+                    // An earlier attempt may have failed after its upload.
+                    Some(head) if headers::is_replica_of(head, &reader.head) => {
+                        let id = head.version_id.as_deref();
+                        return self.send_attributes(&reader.head, head, id).boxed().await;
+                    }
+                    Some(head) => is_older(head),
                     None => self.newest_hidden().boxed().await?.as_ref().is_none_or(is_older),
                 };
                 if is_new {
@@ -414,11 +430,11 @@ impl PlainDelivery<'_> {
         let page = match self.client.list_versions(key, None).await {
             Ok(page) => page,
             // Without a listing, a duplicate can add a version but cannot change the current state.
-            Err(error) if matches!(error.status(), Some(400 | 403 | 405 | 501)) => return Ok(None),
+            Err(error) if is_invalid_request(&error) || is_denied(&error) => return Ok(None),
             Err(error) => return Err(error.into()),
         };
         match page.versions.iter().find(|it| it.object.key == key && !it.is_delete_marker) {
-            Some(newest) => Ok(self.client.head_object(key, Some(&newest.version_id)).await?),
+            Some(newest) => confirmed_head(self.client, key, Some(&newest.version_id)).await,
             None => Ok(None),
         }
     }
@@ -432,7 +448,7 @@ impl PlainDelivery<'_> {
         let (mut replicas, mut after, mut examined) = (Vec::new(), None, 0);
         loop {
             let page = match self.client.list_versions(key, after.as_ref()).await {
-                Err(error) if error.status() == Some(501) => return Ok(replicas),
+                Err(error) if is_unsupported(&error) => return Ok(replicas),
                 page => page?,
             };
             examined += page.versions.len().max(1);
@@ -440,7 +456,7 @@ impl PlainDelivery<'_> {
                 if listed.object.key != key || listed.is_delete_marker {
                     continue;
                 }
-                let head = self.client.head_object(key, Some(&listed.version_id)).await?;
+                let head = confirmed_head(self.client, key, Some(&listed.version_id)).await?;
                 let head = head.filter(|it| Origin::of(it).is_some_and(|it| it.version == version));
                 replicas.extend(head.map(|head| (listed.version_id.clone(), head)));
             }
