@@ -362,6 +362,11 @@ pub const NAMED: &[Bug] = &[
         "a disabled key writes",
     ),
     test(
+        ("restart-trusts-registry", "A restarted node authorizes before it synchronizes."),
+        ("strong", "registry::restarted_node_is_not_ready_before_it_knows_of_a_revocation"),
+        "the revoked key works",
+    ),
+    test(
         ("removed-site-keeps-key", "The removal of a site keeps the site key."),
         ("strong", "site_registry::removal_replaces_the_site_key_at_a_site_that_was_down"),
         "the site key is unchanged",

@@ -218,7 +218,7 @@ impl RunningNode {
         let logs = RequestLogs::start(&config, &node).await?;
         let tls = certificate.map(|certificate| node.certificate.get_or_init(|| certificate));
         let recorder = logs.recorder.clone();
-        node.await_cluster_time().await;
+        node.await_peer_state().await;
         let servers =
             listen(&config, &extras.extensions, &admin_backend, tls, admin_port, recorder).await?;
         super::reloading::start(&admin_backend, &servers, hangups);

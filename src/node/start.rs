@@ -303,13 +303,14 @@ impl Node {
         &self.seams
     }
 
-    /// Waits briefly for the time of the peers, so that the first clients of a restarted member do
-    /// not depend on its system clock.
-    pub(super) async fn await_cluster_time(&self) {
+    /// Waits briefly for the time and the registry of the peers, so that the first clients of a
+    /// restarted member neither depend on its system clock nor receive 503.
+    pub(super) async fn await_peer_state(&self) {
         let time = self.coordinator.context().time();
         while time.is_starting() && self.membership.holder().current().is_some() {
             time.sleep(Duration::from_millis(20)).await;
         }
+        self.registry().await_restart_sync().await;
     }
 
     /// Starts the worker that deletes the expired keys of the key-value API.

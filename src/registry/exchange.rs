@@ -175,7 +175,7 @@ struct ExchangeState {
 
 /// Returns the metadata voters against which freshness is measured. During a change of the voter
 /// set, these are the old voters, because the new voters may not have any data yet.
-fn established_voters(layout: &Layout) -> Vec<NodeId> {
+pub(super) fn established_voters(layout: &Layout) -> Vec<NodeId> {
     let voters = layout.deciders();
     let before: Vec<NodeId> = voters.shift.before.iter().map(|it| it.node).collect();
     if before.is_empty() { voters.nodes } else { before }
@@ -244,7 +244,10 @@ impl Registry {
     pub(super) fn exchange_worker(&self) -> Worker {
         let step: Step<(Self, ExchangeState)> = |(registry, exchange_state)| {
             async move {
-                registry.exchange_next(exchange_state).await;
+                match registry.freshness.is_restarting() {
+                    true => Box::pin(registry.sync_after_restart()).await,
+                    false => registry.exchange_next(exchange_state).await,
+                }
                 Some(registry.next_exchange())
             }
             .boxed()
@@ -254,6 +257,9 @@ impl Registry {
     }
 
     fn next_exchange(&self) -> NextStep {
+        if self.freshness.is_restarting() {
+            return NextStep::now();
+        }
         NextStep::after(if self.freshness.has_synced() {
             EXCHANGE_INTERVAL
         } else {
@@ -404,7 +410,7 @@ impl Registry {
         Ok(merged)
     }
 
-    async fn compare_with(&self, peer: NodeId) {
+    pub(super) async fn compare_with(&self, peer: NodeId) {
         let clock = &self.coordinator.context().clock;
         let (started, at) = (clock.monotonic(), clock.wall());
         match self.exchange_all(peer).await {
@@ -424,7 +430,7 @@ impl Registry {
     /// Resolves accepted values whose coordinator may have failed. These are the values that have
     /// stayed uncommitted on this node since the previous exchange (`pending`). Returns the rows
     /// that were uncommitted at the start of this call.
-    async fn resolve_uncommitted(
+    pub(super) async fn resolve_uncommitted(
         &self,
         pending: BTreeSet<(TableId, Bytes)>,
     ) -> BTreeSet<(TableId, Bytes)> {

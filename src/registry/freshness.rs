@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_base::causality::HybridTime;
@@ -34,6 +34,8 @@ pub(super) struct Freshness {
     /// Freshness time in Unix milliseconds, or zero if this node has never synced with a majority.
     /// Every request reads it, so it is outside of `state`, which stays locked during an fsync.
     fresh_as_of: AtomicU64,
+    /// Whether this node is still fetching the changes that it missed while it was down.
+    is_restarting: AtomicBool,
 }
 
 impl Freshness {
@@ -50,7 +52,21 @@ impl Freshness {
             .and_then(|bytes| Some(u64::from_le_bytes(bytes[..].try_into().ok()?)))
             .unwrap_or_default();
         let state = IoMutex::new(State { stored, ..State::default() });
-        Ok(Arc::new(Self { meta, max_staleness, state, fresh_as_of: stored.into() }))
+        let (fresh_as_of, is_restarting) = (AtomicU64::new(stored), AtomicBool::new(stored > 0));
+        Ok(Arc::new(Self { meta, max_staleness, state, fresh_as_of, is_restarting }))
+    }
+
+    pub(super) fn is_restarting(&self) -> bool {
+        self.is_restarting.load(Ordering::Acquire)
+    }
+
+    pub(super) fn finish_restart(&self) {
+        self.is_restarting.store(false, Ordering::Release);
+    }
+
+    /// Returns whether this node has compared its replica with that of `peer` since it started.
+    pub(super) fn has_compared(&self, peer: NodeId) -> bool {
+        self.state.lock().last_comparisons.contains_key(&peer)
     }
 
     /// Records that the local replica held everything that `peer` held at `now`.
@@ -113,7 +129,7 @@ impl Freshness {
             return Ok(());
         }
         let fresh_as_of = self.fresh_as_of.load(Ordering::Acquire);
-        if fresh_as_of == 0 {
+        if fresh_as_of == 0 || self.is_restarting() {
             return Err(
                 "this node has not yet fetched buckets and credentials from a majority of the \
                  members"

@@ -38,6 +38,7 @@ mod rate_limits;
 mod records;
 mod replicated_tables;
 mod replication_rules;
+mod restart;
 mod restore;
 mod root;
 mod rows;

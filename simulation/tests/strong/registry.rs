@@ -1,6 +1,8 @@
 //! Registry tests: the cost of buckets and credentials while nothing changes, and the data that
 //! remains after they are deleted.
 
+use std::time::Duration;
+
 use quorate_cluster::tables::Level;
 use quorate_registry::settings::{Quota, Right, Rights, SettingsChange};
 use quorate_registry::{CreateBucket, OwnerId, RegistryError};
@@ -81,5 +83,42 @@ fn quota_cannot_be_set_on_a_named_key() {
         let rejected = registry.set_quota("key:photos:1", Quota::default()).await;
 
         assert_eq!(rejected, Err(RegistryError::NoSuchCredential));
+    });
+}
+
+#[test]
+fn restarted_node_is_not_ready_before_it_knows_of_a_revocation() {
+    with_cluster(53, Level::Strong, |harness| async move {
+        let registry = harness.node(1).registry().clone();
+        let key = registry.create_credential("app", None).await.unwrap().access_key_id.clone();
+        harness.sleep(5).await;
+        harness.cluster.crash(id(3));
+        harness.sleep(15).await;
+        registry.delete_credential(&key).await.unwrap();
+
+        harness.start(3).await;
+
+        let restarted = harness.node(3).registry().clone();
+        for _ in 0..250 {
+            let is_accepted = restarted.unready().is_none() && restarted.credential(&key).is_some();
+            assert!(!is_accepted, "the revoked key works");
+            harness.cluster.world().time().sleep(Duration::from_millis(10)).await;
+        }
+        assert_eq!(restarted.unready(), None);
+    });
+}
+
+#[test]
+fn restarted_node_without_peers_becomes_ready() {
+    with_cluster(54, Level::Strong, |harness| async move {
+        harness.sleep(5).await;
+        harness.cluster.crash(id(3));
+        harness.isolate(3);
+        harness.sleep(15).await;
+
+        harness.start(3).await;
+        harness.sleep(4).await;
+
+        assert_eq!(harness.node(3).registry().unready(), None);
     });
 }
