@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_base::env::Entropy;
+use quorate_base::env::{Entropy, UnixMillis};
 use quorate_cluster::tables::{TableId, Version};
 
 use super::changes::{RegistryReply, RegistryRequest};
@@ -139,7 +139,9 @@ impl Registry {
         let existing = existing.filter(|row| !row.deleted && !is_named_key_id(access_key_id));
         let existing = existing.ok_or(RegistryError::NoSuchCredential)?;
         let sealed_secret = self.new_credential(access_key_id, secret)?.sealed_secret;
-        let row = CredentialRow { sealed_secret, ..existing.clone() };
+        // Imports and sites order the secrets of a credential by this field, which every release keeps.
+        let created = UnixMillis(existing.created.0.saturating_add(1));
+        let row = CredentialRow { sealed_secret, created, ..existing.clone() };
         self.replace(Some(&existing), &row, Propagation::Quorum).await.map(drop)
     }
 

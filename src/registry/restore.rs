@@ -7,20 +7,27 @@
 //! 3. An import never replaces a generation of an encryption key or a root credential.
 //! 4. An import never starts replication to a target. That target may be the backup from which the
 //!    objects are about to be restored.
+//! 5. An import never makes a secret valid that this cluster has revoked.
 
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::mutation::has_bug;
 
+use super::credentials::generate_credential;
 use super::entries::{CredentialEntry, Entry, RowVersion, StoredEntry};
 use super::error::RegistryError;
 use super::identities::is_account_row;
+use super::named_keys::is_named_key_id;
 use super::service::Registry;
 use super::settings::{Placement, Purpose, SubscriptionRules};
 
 /// The note for a bucket whose replication rules an import disables.
 const REPLICATION_DISABLED: &str =
     "replication rules are disabled; enable them after the objects are restored and verified";
+/// The note for an entry in which an import retains this cluster's revocations.
+const REVOKED: &str = "replaced secrets stay invalid, and revoked keys and roles stay disabled";
+/// The note for a deleted credential that an import creates again.
+const NEW_SECRET: &str = "it was deleted, so its secret stays invalid; run 'quorate key rotate'";
 
 /// The treatment of entries that exist in the cluster with another value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +94,12 @@ fn reason_to_keep(stored: &StoredEntry, entry: &Entry) -> Option<&'static str> {
         (Some(ours), _) if ours.is_root_credential() => {
             Some("the root credential comes from the configuration")
         }
+        _ if entry.is_root_credential()
+            && stored.digest.is_none()
+            && stored.version.was_written() =>
+        {
+            Some("this root credential was deleted")
+        }
         (Some(Entry::Bucket(ours)), Entry::Bucket(theirs)) => {
             let turns_off = (!ours.versioning.is_never() && theirs.versioning.is_never())
                 || (ours.lock.is_some() && theirs.lock.is_none());
@@ -146,13 +159,14 @@ impl Registry {
         let mut plan = RestorePlan { entries: Vec::new(), writes: Vec::new() };
         entries.sort_by_key(Entry::key);
         for mut entry in entries {
-            let (key, mut reason) = (entry.key(), "");
+            let key = entry.key();
             let stored = self.entry(&key);
+            let mut reason = self.withhold_revoked(&stored, &mut entry).unwrap_or_default();
             self.adapt(&stored, &mut entry);
             let is_disabled = disable_new_replication(&stored, &mut entry);
             let action = match (reason_to_keep(&stored, &entry), on_conflict) {
                 _ if stored.entry.as_ref().is_some_and(|it| it.is_equivalent(&entry)) => {
-                    RestoreAction::Unchanged
+                    if reason.is_empty() { RestoreAction::Unchanged } else { RestoreAction::Keep }
                 }
                 (Some(_), OnConflict::Refuse) if matches!(entry, Entry::Bucket(_)) => {
                     RestoreAction::Conflict
@@ -176,6 +190,31 @@ impl Registry {
             plan.entries.push(RestoredEntry { entry: key.to_string(), action, reason });
         }
         plan
+    }
+
+    /// Removes the access that this cluster has revoked from an entry, and returns a note if it did.
+    fn withhold_revoked(&self, stored: &StoredEntry, entry: &mut Entry) -> Option<&'static str> {
+        if reason_to_keep(stored, entry).is_some() {
+            return None;
+        }
+        let exported = entry.clone();
+        match (self.retain_revocations(exported.clone()), &stored.entry, &mut *entry) {
+            // An earlier release replaced a secret without advancing `created`.
+            (_, Some(Entry::Credential(ours)), Entry::Credential(theirs))
+                if !is_named_key_id(&ours.id) && ours.created >= theirs.created =>
+            {
+                (theirs.secret, theirs.created) = (ours.secret.clone(), ours.created);
+            }
+            // The account still owns its buckets, so the operator must be able to regain it.
+            (None, _, Entry::Credential(theirs)) => {
+                let context = self.coordinator.context();
+                theirs.secret = generate_credential(&*context.entropy).1;
+                theirs.created = theirs.created.max(context.clock.wall());
+                return Some(NEW_SECRET);
+            }
+            (retained, _, theirs) => *theirs = retained?,
+        }
+        (!entry.is_equivalent(&exported)).then_some(REVOKED)
     }
 
     /// Gives an entry the parts of `stored` that an import does not change.

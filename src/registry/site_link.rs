@@ -82,6 +82,12 @@ pub trait SiteLink: Send + Sync {
 
     /// Returns the name of this site.
     fn local_name(&self) -> Option<String>;
+
+    /// Returns the term of the latest forced promotion, or zero if there was none.
+    #[doc(hidden)]
+    fn takeover_term(&self) -> u64 {
+        0
+    }
 }
 
 /// The clusters to which a registry handle writes.

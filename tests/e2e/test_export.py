@@ -3,13 +3,16 @@
 import json
 import shutil
 import stat
+from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
-from cluster import REGION, free_port
+from cluster import REGION, Cluster, free_port
 from iam_accounts import FULL_ACCESS, client, session_key
 from programs import run, stored
 from refusals import refused
+from test_site_registry import works
 
 CORS = {"CORSRules": [{"AllowedMethods": ["GET"], "AllowedOrigins": ["https://example.org"]}]}
 KMS = {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": "hr"}}]}
@@ -190,3 +193,29 @@ def test_damaged_files_and_wrong_passphrases_are_explained(source, export, tmp_p
     assert "at least 8" in error_of(source, "export", file, "--passphrase-file", bad)
     assert file.read_text() == text
     assert "cannot write" in error_of(source, "export", tmp_path / "missing" / "export.json")
+
+
+def test_an_import_does_not_undo_revocations(new_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
+    cluster, file = new_cluster(1), tmp_path / "export.json"
+    node, keys = cluster.nodes[0], {name: cluster.create_key(name) for name in ("deleted", "rotated")}
+    iam = client(node, "iam", cluster.key)
+    for user in ("kept", "removed", "disabled", "orphan"):
+        account = client(node, "iam", keys["deleted"]) if user == "orphan" else iam
+        account.create_user(UserName=user)
+        account.attach_user_policy(UserName=user, PolicyArn=FULL_ACCESS)
+        made = account.create_access_key(UserName=user)["AccessKey"]
+        keys[user] = made["AccessKeyId"], made["SecretAccessKey"]
+    node.s3(keys["deleted"]).create_bucket(Bucket="owned")
+    node.cli("cluster", "export", str(file))
+    node.cli("key", "delete", keys["deleted"][0], "--force")
+    keys["new"] = keys["rotated"][0], as_json(node, "key", "rotate", keys["rotated"][0])["secret_access_key"]
+    iam.delete_access_key(UserName="removed", AccessKeyId=keys["removed"][0])
+    iam.update_access_key(UserName="disabled", AccessKeyId=keys["disabled"][0], Status="Inactive")
+
+    output = node.cli("cluster", "import", str(file), "--overwrite").stdout
+
+    assert {name for name, key in keys.items() if works(node, key)} == {"kept", "new"}
+    assert "quorate key rotate" in output
+    assert set(actions(node, file).values()) == {"unchanged", "keep"}
+    regained = keys["deleted"][0], as_json(node, "key", "rotate", keys["deleted"][0])["secret_access_key"]
+    node.s3(regained).head_bucket(Bucket="owned")

@@ -104,7 +104,12 @@ fn a_large_account_is_exported_whole_and_deleted_with_its_log() {
         Box::pin(registry.restore(&registry.plan_restore(entries, OnConflict::Refuse)))
             .await
             .unwrap();
-        assert_eq!((registry.account(&owner).unwrap(), live_slots()), (before, 0));
+        let after = registry.account(&owner).unwrap();
+        assert!(after.identities(IdentityKind::User).eq(before.identities(IdentityKind::User)));
+        assert!(after.custom_policies().eq(before.custom_policies()));
+        let keys = after.keys().map(|it| (&it.id, &it.secret, &it.user, it.is_disabled));
+        assert!(keys.eq(before.keys().map(|it| (&it.id, &it.secret, &it.user, true))));
+        assert_eq!(live_slots(), 0);
     });
 }
 

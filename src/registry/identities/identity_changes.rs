@@ -138,6 +138,8 @@ impl AccountEdit<'_> {
         check_role_settings(&settings)?;
         self.insert(Identity {
             role: Some(settings),
+            // A merge uses this revision to tell a deleted role from a new one.
+            sessions_from: self.account.revision,
             ..self.new_identity(IdentityKind::Role, name, path)
         })
     }

@@ -29,6 +29,7 @@ mod policies;
 mod principal;
 mod providers;
 mod resolve;
+mod retained;
 mod revocation;
 mod session_values;
 mod sessions;

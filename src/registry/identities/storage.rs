@@ -249,7 +249,7 @@ impl Registry {
     ) -> Result<(String, T), IamError> {
         let root = self.credential_of(owner).ok_or_else(|| missing_account(owner))?;
         let (old, old_bytes) = self.cache.open_account(owner, existing)?;
-        let account = Account { revision: old.revision + 1, ..old.clone() };
+        let account = Account { revision: self.next_revision(&old), ..old.clone() };
         let is_key_taken = |id: &str| {
             self.credential(id).is_some()
                 || self.cache.accounts_with_key(id).iter().any(|(root, _)| root.owner != *owner)

@@ -349,4 +349,8 @@ impl SiteLink for SitesState {
     fn local_name(&self) -> Option<String> {
         self.handle().ok()?.local()
     }
+
+    fn takeover_term(&self) -> u64 {
+        self.handle().ok().and_then(|sites| sites.list()?.takeover).map_or(0, |it| it.term)
+    }
 }
