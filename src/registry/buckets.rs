@@ -106,6 +106,7 @@ impl CreateBucket {
             lock: locked.then(LockRule::default),
             settings: Arc::clone(&self.settings),
             sloppy_until: None,
+            entry_changed: None,
             plain_since: None,
             former: Vec::new(),
         }

@@ -618,6 +618,7 @@ mod tests {
             deleted: false,
             quota: Quota::default(),
             rate_limits: RateLimits::default(),
+            entry_changed: None,
         };
         let deleted = CredentialRow { deleted: true, ..first.clone() };
         let recreated = CredentialRow { owner: next.clone(), ..first.clone() };
@@ -644,6 +645,7 @@ mod tests {
             deleted: false,
             quota: Quota::default(),
             rate_limits: RateLimits::default(),
+            entry_changed: None,
         };
         let apply = |row: &CredentialRow| {
             cache.apply(TableId::Credentials, &Bytes::from(encode_format(row).unwrap()));

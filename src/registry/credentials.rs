@@ -106,6 +106,7 @@ impl Registry {
             deleted: false,
             quota: Quota::default(),
             rate_limits: RateLimits::default(),
+            entry_changed: None,
         })
     }
 

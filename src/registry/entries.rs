@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use quorate_base::codec::encode_message;
 use quorate_base::env::UnixMillis;
+use quorate_base::env::mutation::has_bug;
+use quorate_cluster::membership::facts::VERIFIED_COPY_REVISION;
 use quorate_cluster::tables::{Level, Record};
 
 use super::cache::RegistryCache;
@@ -239,7 +241,7 @@ pub struct StoredEntry {
     pub digest: Option<EntryDigest>,
     /// The version of the row.
     pub version: RowVersion,
-    /// The time of the last change to the row.
+    /// The time at which this cluster stored the value or its deletion.
     pub changed: UnixMillis,
 }
 
@@ -251,7 +253,7 @@ impl StoredEntry {
             digest: live.map(|_| entry.as_ref().map_or(EntryDigest::UNREADABLE, Entry::digest)),
             entry,
             version: RowVersion::of(row),
-            changed: UnixMillis(row.map_or(0, |row| row.version().written().millis())),
+            changed: row.map(R::entry_changed).unwrap_or_default(),
         }
     }
 }
@@ -263,6 +265,12 @@ pub(super) trait PortableRow: FullyReplicated {
 
     /// Returns the value of a live row, or `None` if the row cannot be decrypted.
     fn entry(&self, cache: &RegistryCache) -> Option<Entry>;
+
+    /// Returns the time at which the row received the value of its entry.
+    fn entry_changed(&self) -> UnixMillis;
+
+    /// Returns the row with that time, where `None` stands for the time of the row's next write.
+    fn with_entry_changed(&self, entry_changed: Option<UnixMillis>) -> Self;
 
     /// Returns the row that ends an unfinished deletion, if this row is being deleted.
     fn reactivated(&self) -> Option<Self> {
@@ -306,6 +314,14 @@ impl PortableRow for BucketRow {
         EntryKey::Bucket(self.name.clone())
     }
 
+    fn entry_changed(&self) -> UnixMillis {
+        self.entry_changed.unwrap_or_else(|| UnixMillis(self.version.written().millis()))
+    }
+
+    fn with_entry_changed(&self, entry_changed: Option<UnixMillis>) -> Self {
+        Self { entry_changed, ..self.clone() }
+    }
+
     fn entry(&self, _: &RegistryCache) -> Option<Entry> {
         Some(Entry::Bucket(Box::new(self.to_entry())))
     }
@@ -319,6 +335,14 @@ impl PortableRow for BucketRow {
 impl PortableRow for CredentialRow {
     fn entry_key(&self) -> EntryKey {
         EntryKey::Credential(self.access_key_id.clone())
+    }
+
+    fn entry_changed(&self) -> UnixMillis {
+        self.entry_changed.unwrap_or_else(|| UnixMillis(self.version.written().millis()))
+    }
+
+    fn with_entry_changed(&self, entry_changed: Option<UnixMillis>) -> Self {
+        Self { entry_changed, ..self.clone() }
     }
 
     fn entry(&self, cache: &RegistryCache) -> Option<Entry> {
@@ -335,6 +359,18 @@ impl PortableRow for CredentialRow {
 }
 
 impl Registry {
+    /// Returns the row to store for `next`. A local change, such as a fence, keeps the time of the
+    /// entry, because sites compare these times to find the newer value.
+    pub(super) fn dated<R: PortableRow>(&self, expected: Option<&R>, next: &R) -> R {
+        let is_dated = self.has_sites()
+            && next.entry_key().is_global()
+            && matches!(self.coordinator.member_below(VERIFIED_COPY_REVISION), Ok(None))
+            && !has_bug("local-change-renews-entry");
+        let digest = |row: &R| StoredEntry::of(Some(row), &self.cache).digest;
+        let unchanged = expected.filter(|&row| is_dated && digest(row) == digest(next));
+        next.with_entry_changed(unchanged.map(R::entry_changed))
+    }
+
     /// Returns an entry from this node's replica.
     #[must_use]
     pub fn entry(&self, key: &EntryKey) -> StoredEntry {

@@ -20,6 +20,7 @@ use quorate_cluster::tables::{
     ReplicationError, Resolution, RowKey, RowToChange, RowWrite, TableId, WritePurpose,
 };
 
+use super::entries::PortableRow;
 use super::error::RegistryError;
 use super::rows::BucketRow;
 use super::service::Registry;
@@ -175,7 +176,7 @@ impl Registry {
     /// # Errors
     /// Returns [`RegistryError::Superseded`] if the current row is not `expected`. This node then
     /// has the current row, and the caller must recompute the change.
-    pub(super) async fn replace_locally<R: FullyReplicated>(
+    pub(super) async fn replace_locally<R: PortableRow>(
         &self,
         expected: Option<&R>,
         next: &R,
@@ -184,7 +185,7 @@ impl Registry {
         self.check_propagation(propagation)?;
         let row = row(R::TABLE, next.key());
         let order = |row: &R| row.version().first_order();
-        let (expected, record) = (expected.map(order), next.clone());
+        let (expected, record) = (expected.map(order), self.dated(expected, next));
         let make = move |current: Option<&R>, _: &Bytes| match current.map(order) == expected {
             true => Ok(NewRow { record: record.clone(), inline: Bytes::new() }),
             false => Err(()),

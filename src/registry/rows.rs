@@ -68,6 +68,9 @@ pub(super) struct BucketRow {
     /// were deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) former: Vec<BucketId>,
+    /// Time of the last change that all sites share, if a later write changed only local parts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) entry_changed: Option<UnixMillis>,
 }
 
 impl Format for BucketRow {
@@ -190,6 +193,9 @@ pub(super) struct CredentialRow {
     /// Rate limits of the credential's owner.
     #[serde(default, skip_serializing_if = "RateLimits::is_none")]
     pub(super) rate_limits: RateLimits,
+    /// Time of the last change that all sites share, if a later write changed only local parts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) entry_changed: Option<UnixMillis>,
 }
 
 impl Format for CredentialRow {
@@ -267,6 +273,7 @@ mod tests {
             lock: None,
             settings: Arc::default(),
             sloppy_until: None,
+            entry_changed: None,
             plain_since: None,
             former: Vec::new(),
         };
@@ -280,6 +287,7 @@ mod tests {
             deleted: false,
             quota: Quota::default(),
             rate_limits: RateLimits::default(),
+            entry_changed: None,
         };
 
         let [bucket, credential] =

@@ -83,6 +83,7 @@ impl Node {
             deleted: secret.is_empty(),
             quota: <_>::default(),
             rate_limits: <_>::default(),
+            entry_changed: None,
         };
         self.0.apply(TableId::Credentials, &Bytes::from(encode_format(&row).unwrap()));
     }
