@@ -175,6 +175,10 @@ impl Sites {
         base: Option<EntryDigest>,
         wanted: Option<&Entry>,
     ) -> Result<(), SiteError> {
+        // `settle_fork` would take a change in flight for a stale value, and revert it.
+        if matches!(key, EntryKey::Bucket(_)) && own.unreported_takeover().is_some() {
+            Box::pin(self.differences(own, &own.list.principal)).await.map_err(frozen)?;
+        }
         let current = self.fetch_entry(own, key).await?;
         if current.digest == wanted.map(Entry::digest) {
             return Ok(());

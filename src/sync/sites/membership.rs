@@ -71,8 +71,12 @@ impl Sites {
         self.add_route(HAND_OVER_ROUTE, |sites, _, request: Guarded<String>| async move {
             Box::pin(sites.hand_over(&sites.unguard(request)?)).await
         });
-        self.add_route(TAKE_OVER_ROUTE, |sites, _, request: Guarded<()>| async move {
+        self.add_route(TAKE_OVER_ROUTE, |sites, sender: String, request: Guarded<()>| async move {
             sites.unguard(request)?;
+            // The sender has just found out which sites respond, but this site may not have.
+            if sites.local() != Some(sender) {
+                Box::pin(sites.poll()).await;
+            }
             Box::pin(sites.take_over()).await
         });
     }
@@ -320,7 +324,7 @@ impl Sites {
     }
 
     /// Makes `site` the principal without the consent of the current principal. The changes that
-    /// `site` has not received are lost, and the sites that had them report them. If the current
+    /// no responding site has are lost, and the sites that had them report them. If the current
     /// principal turns out to be reachable, this works like [`Sites::promote`].
     ///
     /// # Errors
@@ -342,6 +346,7 @@ impl Sites {
         if may_hand_over && Box::pin(self.promote(&own.local)).await.is_ok() {
             return Ok(());
         }
+        Box::pin(self.catch_up()).await?;
         let synced_until = self.state.sync.lock().synced.map(|(_, at)| at).unwrap_or_default();
         let entries = Some(self.registry().manifest().digest_without_keys());
         self.change_membership(|stored| {

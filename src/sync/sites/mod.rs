@@ -32,10 +32,14 @@
 //! 4. Sites share the site key, and never `cluster.secret`. A removal replaces the site key.
 //! 5. A site that was restored from an older copy exchanges no data with a site that has seen its
 //!    later state, until it has given up its outdated copies.
+//! 6. A forced promotion loses no change that a responding site has, and the return of another site
+//!    never makes a revoked key or a deleted expiry rule effective there again.
 
+mod catch_up;
 mod channel;
 mod envelope;
 mod error;
+mod fork;
 mod history;
 mod join;
 mod link;

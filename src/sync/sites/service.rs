@@ -70,6 +70,7 @@ impl Sites {
         let sites = Self { state };
         sites.registry().link_sites(Weak::clone(&sites.state.this) as Weak<dyn SiteLink>);
         sites.add_sync_routes();
+        sites.add_catch_up_routes();
         sites.add_history_routes();
         sites.add_recovery_routes();
         sites.add_link_routes();

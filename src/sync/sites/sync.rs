@@ -48,11 +48,9 @@ pub(super) const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time limit for reading from the principal.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(8);
 /// The number of entries in one fetch. The entry of an account can have several megabytes.
-const FETCH_BATCH: usize = 8;
+pub(super) const FETCH_BATCH: usize = 8;
 /// The maximum number of entries that a report lists.
 pub(super) const LISTED_MAX: usize = 100;
-/// The allowance for clock skew when changes are dated against another site's clock, in milliseconds.
-const SKEW_ALLOWANCE_MS: u64 = 2_000;
 
 /// The state of one site's copy of the registry.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -126,11 +124,19 @@ impl Sites {
             FETCH_ROUTE,
             |sites, sender: String, keys: InTerm<Vec<EntryKey>>| async move {
                 sites.require_source(&sender, keys.term)?;
-                let keys = keys.request.iter().filter(|key| key.is_global()).take(FETCH_BATCH);
-                let reads: Vec<_> = keys.map(|key| sites.registry().committed_entry(key)).collect();
-                Ok(join_all(reads).await.into_iter().collect::<Result<Vec<_>, _>>()?)
+                sites.committed_entries(&keys.request).await
             },
         );
+    }
+
+    /// Returns this site's values of one batch of global entries.
+    pub(super) async fn committed_entries(
+        &self,
+        keys: &[EntryKey],
+    ) -> Result<Vec<StoredEntry>, SiteError> {
+        let keys = keys.iter().filter(|key| key.is_global()).take(FETCH_BATCH);
+        let reads: Vec<_> = keys.map(|key| self.registry().committed_entry(key)).collect();
+        Ok(join_all(reads).await.into_iter().collect::<Result<Vec<_>, _>>()?)
     }
 
     fn require_source(&self, sender: &str, term: u64) -> Result<(), SiteError> {
@@ -385,7 +391,7 @@ impl Sites {
     }
 
     /// Returns the entries that differ from the manifest of `source`. The first call after a forced
-    /// promotion also records the lost changes.
+    /// promotion also passes the revocations on, and records the lost changes.
     pub(super) async fn differences(
         &self,
         own: &Membership,
@@ -406,50 +412,8 @@ impl Sites {
                 theirs.entries.keys().chain(ours.entries.keys()).filter(differs).cloned().collect()
             }
         };
-        self.record_lost_changes(own, &ours, &keys).await?;
+        Box::pin(self.settle_fork(own, source, &ours, &keys)).await?;
         Ok(keys.into_iter().collect())
-    }
-
-    async fn record_lost_changes(
-        &self,
-        own: &Membership,
-        ours: &Manifest,
-        differing: &BTreeSet<EntryKey>,
-    ) -> Result<(), SiteError> {
-        let Some(takeover) = own.unreported_takeover() else {
-            return Ok(());
-        };
-        let known_until = takeover.synced_until.0.saturating_sub(SKEW_ALLOWANCE_MS);
-        let describe = |key: &EntryKey| {
-            let stored = self.registry().entry(key);
-            let verb = if stored.digest.is_some() { "created or changed" } else { "deleted" };
-            (stored.changed.0 > known_until).then(|| format!("{key} was {verb}"))
-        };
-        // If the new principal started with this site's entries, every difference is a later change
-        // of its own, such as the failover of a bucket.
-        let lost: Vec<String> = match takeover.entries == Some(ours.digest_without_keys()) {
-            true => Vec::new(),
-            false => differing.iter().filter_map(describe).collect(),
-        };
-        for change in &lost {
-            log::warn!(
-                change,
-                term = takeover.term,
-                "discarded a change that the new principal site lacks"
-            );
-        }
-        self.change_membership(|stored| {
-            if stored.reconciled_term < takeover.term {
-                stored.reconciled_term = takeover.term;
-                stored.lost_changes.extend(lost.iter().take(LISTED_MAX).cloned());
-                if lost.len() > LISTED_MAX {
-                    let more = lost.len() - LISTED_MAX;
-                    stored.lost_changes.push(format!("{more} more changes, which the log lists"));
-                }
-            }
-            Ok(())
-        })
-        .await
     }
 
     /// Fetches one entry from the principal and stores it.
@@ -495,7 +459,7 @@ impl Sites {
         Ok(results)
     }
 
-    async fn store(
+    pub(super) async fn store(
         &self,
         own: &Membership,
         key: &EntryKey,

@@ -104,7 +104,7 @@ async fn promote(
         Err(SiteError::Unreachable { site, reason, .. }) if site != name => {
             let message = format!(
                 "cannot reach the principal site '{site}' ({reason}); a promotion without it loses \
-                 the changes to buckets, identities and settings that '{name}' has not received"
+                 the changes to buckets, identities and settings that no responding site has received"
             );
             Err(SiteError::Dangerous(message).into())
         }

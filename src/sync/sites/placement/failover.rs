@@ -84,8 +84,8 @@ impl Placements {
         if !request.force {
             return Ok(plan);
         }
-        let (this, steps) = (Arc::clone(self), plan.clone());
-        let start = |_: Phase| async move { this.apply_failover(steps).await }.boxed();
+        let (this, steps, wanted) = (Arc::clone(self), plan.clone(), request.clone());
+        let start = |_: Phase| async move { this.apply_failover(&wanted, steps).await }.boxed();
         let (context, job) = (self.catalog.coordinator().context(), format!("{request:?}"));
         Ok(match self.failovers.run(context, job, start).await? {
             Progress::Running(_) => plan,
@@ -166,9 +166,19 @@ impl Placements {
             .map(str::to_owned)
     }
 
-    async fn apply_failover(&self, plan: FailoverReport) -> Result<FailoverReport, PlacementError> {
+    async fn apply_failover(
+        &self,
+        request: &FailoverRequest,
+        mut plan: FailoverReport,
+    ) -> Result<FailoverReport, PlacementError> {
         if plan.new_principal.is_some() {
+            let planned_with = self.catalog.registry().manifest().digest;
             Box::pin(self.sites.force_promote(&self.local()?)).await?;
+            // The promotion has copied the buckets and placements that this site had missed.
+            if self.catalog.registry().manifest().digest != planned_with {
+                let current = Box::pin(self.plan_failover(request)).await?;
+                (plan.buckets, plan.without_copy) = (current.buckets, current.without_copy);
+            }
         }
         for batch in plan.buckets.chunks(CONCURRENT_BUCKETS) {
             let changes: Vec<_> =
