@@ -5,8 +5,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::log;
-use quorate_base::env::mutation::{Mutation, is_planted};
-use quorate_registry::settings::{BucketSettings, Placement, PlacementChange};
+use quorate_base::env::mutation::{Mutation, has_bug, is_planted};
+use quorate_registry::settings::{BucketSettings, Placement, PlacementChange, Purpose};
 use quorate_registry::{
     BucketRecord, EntryKey, MEMBERSHIP_DOCUMENT, RESTORE_DOCUMENT, RegistryError,
 };
@@ -229,6 +229,19 @@ impl Sites {
         Ok(affected.into_iter().cloned().collect())
     }
 
+    /// Returns whether the other sites may have removed this one without its knowledge. A principal
+    /// that has been in contact since its start, or that alone has the bucket, assumes that they have
+    /// not.
+    pub(super) fn may_be_removed(&self, bucket: &BucketRecord) -> bool {
+        let Ok(own) = self.membership() else { return false };
+        let is_shared = bucket.settings.placement.as_deref().is_some_and(|placement| {
+            placement.sites().any(|it| it != own.local && !placement.failed.contains_key(it))
+        });
+        let is_in_charge = own.list.principal == own.local
+            && (!is_shared || own.others().any(|site| self.check_of(site).is_some()));
+        !is_in_charge && !own.others().any(|site| self.is_reachable(&site.name))
+    }
+
     /// Turns this site into a separate cluster.
     pub(super) async fn leave(&self) -> Result<(), SiteError> {
         self.change_membership(|stored| {
@@ -243,7 +256,14 @@ impl Sites {
     /// erases the shared keys. The worker repeats this if it is interrupted.
     pub(super) async fn finish_leaving(&self) -> Result<(), SiteError> {
         let (own, registry) = (self.stored_membership()?, self.registry().local_site());
+        let is_expelled = own.others().next().is_some() && !has_bug("removed-site-keeps-rules");
         let release = |settings: &mut BucketSettings| {
+            // The targets belong to the remaining sites, and this site may have undelivered writes.
+            if is_expelled {
+                settings.subscriptions.replace(Purpose::Replication, Vec::new());
+                settings.subscriptions.replace(Purpose::Notification, Vec::new());
+                settings.lifecycle.iter_mut().for_each(|rule| rule.enabled = false);
+            }
             settings.placement = None;
             settings.apply_placement(&own.local);
             Ok(())

@@ -2,6 +2,7 @@
 
 use futures_util::{StreamExt as _, stream};
 
+use quorate_base::env::UnixMillis;
 use quorate_catalog::{DeliveryError, EntryDelivery, LostEntry};
 use quorate_registry::settings::Purpose;
 
@@ -35,6 +36,9 @@ impl Placements {
         &self,
         mut request: EntryDelivery<'a>,
     ) -> Result<Option<EntryDelivery<'a>>, DeliveryError> {
+        if !request.has_value_from_before(UnixMillis(u64::MAX)) {
+            self.check_deletion(request.bucket, request.subscription)?;
+        }
         request.stale_until =
             Box::pin(self.stale_for(request.bucket, request.subscription)).await?;
         let Some(until) = request.stale_until.filter(|it| request.has_value_from_before(*it))

@@ -73,6 +73,9 @@ impl Placements {
     #[doc(hidden)]
     pub async fn withholds(&self, request: DeliveryRequest<'_>) -> Result<bool, DeliveryError> {
         let DeliveryRequest { bucket, subscription, change, .. } = request;
+        if change.summary.kind.is_deletion() {
+            self.check_deletion(bucket, subscription)?;
+        }
         match self.stale_for(bucket, subscription).await? {
             None => Ok(false),
             Some(until) if subscription.purpose() == Purpose::Site => {
@@ -81,6 +84,20 @@ impl Placements {
             // A replication target would let the old state replace a newer one.
             Some(until) => Ok(change.time <= until || change.summary.kind == EventKind::Existing),
         }
+    }
+
+    /// Postpones a deletion at a replication target, which may now be the backup of other sites only.
+    pub(super) fn check_deletion(
+        &self,
+        bucket: &BucketRecord,
+        subscription: &Subscription,
+    ) -> Result<(), DeliveryError> {
+        let must_wait = subscription.purpose() == Purpose::Replication
+            && self.sites.may_be_removed(bucket)
+            && !has_bug("isolated-site-deletes-backup");
+        let reason = "deletions wait until another site confirms that this site was not removed; \
+                      see 'quorate site list'";
+        if must_wait { Err(retry(reason)) } else { Ok(()) }
     }
 
     /// Returns the time up to which the local data is too old to be sent to a subscription, if any.
@@ -99,6 +116,9 @@ impl Placements {
         match subscription.purpose() {
             Purpose::Site => {
                 self.sites.require_exchange(&subscription.target).await.map_err(retry)?
+            }
+            Purpose::Replication if self.sites.local().is_none() => {
+                return Err(retry("this site is becoming a separate cluster"));
             }
             Purpose::Replication => self.sites.require_current().map_err(retry)?,
             // An event may be repeated, and its sequencer shows that it is old.
