@@ -25,7 +25,7 @@ use super::settings::{Placement, Purpose, SubscriptionRules};
 const REPLICATION_DISABLED: &str =
     "replication rules are disabled; enable them after the objects are restored and verified";
 /// The note for an entry in which an import retains this cluster's revocations.
-const REVOKED: &str = "replaced secrets stay invalid, and revoked keys and roles stay disabled";
+const REVOKED: &str = "revoked secrets and sessions stay invalid, and deleted keys are disabled";
 /// The note for a deleted credential that an import creates again.
 const NEW_SECRET: &str = "it was deleted, so its secret stays invalid; run 'quorate key rotate'";
 

@@ -6,8 +6,8 @@
 //!    account with a later revision that lacks the key or the role has therefore deleted it.
 //! 2. The revisions after a forced promotion exceed all revisions from before it, so the other side
 //!    never takes a new key for one that it has deleted.
-//! 3. Such a key or role is disabled and not deleted, because the revisions of unrelated accounts, or
-//!    of two principals of one term, prove nothing.
+//! 3. Such a key is only disabled, and such a role only loses its sessions, because the revisions of
+//!    unrelated accounts, or of two principals of one term, prove nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -63,9 +63,8 @@ fn with_revocations(theirs: &Account, ours: &Account, changed: UnixMillis) -> Op
     }
     for (name, role) in &mut merged.roles {
         let is_absent = ours.roles.get(name).is_none_or(|own| own.id != role.id);
-        if is_absent && !role.is_disabled && was_known(role.sessions_from, role.created) {
-            let role = Arc::make_mut(role);
-            (role.is_disabled, role.sessions_from) = (true, revision);
+        if is_absent && was_known(role.sessions_from, role.created) {
+            Arc::make_mut(role).sessions_from = revision;
         }
     }
     retain_disabled(&mut merged.users, &ours.users);
