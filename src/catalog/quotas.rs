@@ -23,10 +23,11 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, log, metrics, probe};
 use quorate_base::types::{NodeId, boxed_future};
 use quorate_cluster::membership::facts;
-use quorate_registry::settings::{Quota, StorageAmount, Usage};
+use quorate_registry::settings::{ChangeSource, Quota, StorageAmount, Usage};
 use quorate_registry::{BucketRecord, call_peer};
 
 use super::bucket_metrics::CountedBucket;
@@ -87,6 +88,11 @@ impl Catalog {
         let clock = Arc::clone(&self.coordinator.context().clock);
         let mut reservation =
             QuotaReservation { ledgers: Vec::new(), amount: amount_needed, clock };
+        // Another site has acknowledged the write, so a rejection would only make the sites diverge.
+        let source = self.context.as_ref().map(|context| &context.source);
+        if matches!(source, Some(ChangeSource::Site(_))) && !has_bug("quota-rejects-site") {
+            return Ok(reservation);
+        }
         let quota = bucket.settings.quota;
         if !quota.is_none() {
             let name = format!("bucket {}", bucket.name);
