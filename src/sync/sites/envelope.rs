@@ -26,7 +26,7 @@ use super::list::SiteKey;
 /// The header that authenticates a request from another site.
 pub const SITE_HEADER: &str = "x-quorate-site-signature";
 /// The maximum difference between the time of a request and the recipient's clock.
-const CLOCK_SKEW_MAX: Duration = Duration::from_secs(300);
+pub(super) const CLOCK_SKEW_MAX: Duration = Duration::from_secs(300);
 /// The maximum number of nonces that a node remembers.
 const NONCES_MAX: usize = 100_000;
 

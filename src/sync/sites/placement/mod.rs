@@ -20,6 +20,7 @@ mod backup_status;
 mod conflicts;
 mod entries;
 mod failover;
+mod freezes;
 mod jobs;
 mod lag;
 mod maintenance;
@@ -121,6 +122,7 @@ pub struct Placements {
     monitor: monitor::Monitor,
     peers: replication::Peers,
     watched: watched::WatchedBuckets,
+    freezes: freezes::Freezes,
     switches: jobs::Jobs<()>,
     failovers: jobs::Jobs<FailoverReport>,
     verifications: jobs::Jobs<Vec<CopyComparison>>,
@@ -143,6 +145,7 @@ impl Placements {
             failovers,
             verifications,
             watched: <_>::default(),
+            freezes: <_>::default(),
             comparisons: Semaphore::new(verify::COMPARISONS_MAX),
         });
         placements.serve_queries();

@@ -187,6 +187,7 @@ impl Placements {
             }
         }
         self.peers.retain(|bucket| self.catalog.registry().bucket_by_id(bucket).is_some());
+        self.freezes.prune(self.catalog.registry());
         let problems = self.problems();
         for (problem, label) in [
             (PlacementProblem::Frozen, "frozen"),
@@ -280,7 +281,7 @@ impl Placements {
             };
         for bucket in &*buckets {
             let Some(placement) = bucket.settings.placement.as_deref() else { continue };
-            let frozen_for = placement.frozen.as_ref().map(|it| self.age_of(it.since));
+            let frozen_for = placement.frozen.as_ref().map(|it| self.freeze_age(bucket.name.as_str(), it));
             let checks = [
                 (PlacementProblem::Frozen, frozen_for.is_some_and(|time| time >= LONG_FREEZE)),
                 (PlacementProblem::HomeDown, self.monitor.is_down(&placement.home, now)),

@@ -264,7 +264,7 @@ impl Switch {
             self.phase.set("pausing writes");
             placements.change(name, &PlacementChange::Freeze(freeze.clone()), &involved).await?;
             let remaining =
-                Duration::from_millis(freeze.until.0.saturating_sub(placements.now().0));
+                placements.freeze_remaining(name, freeze);
             let (clock, drain) = (placements.clock(), Box::pin(self.drain(freeze)));
             let drained = timeout_at(clock, deadline_in(clock, remaining), drain).await;
             drained.ok_or_else(|| self.late())??;
