@@ -1,5 +1,7 @@
 //! Tests for whole sites after a restore or a network partition, through the production frontends.
 
+mod authority;
+
 use std::time::Duration;
 
 use anyhow::{Result, ensure};

@@ -1,0 +1,253 @@
+//! Tests that a stale or removed site, a quota or a skewed clock does not overrule the other sites.
+
+use anyhow::Result;
+use http::Method;
+
+use quorate_network::client::s3::S3Request;
+use quorate_registry::identities::{NewAccessKey, Secret};
+use quorate_registry::settings::{PlacementMode, Quota, SettingsChange};
+use quorate_registry::{RemoteBucket, Target};
+use quorate_simulation::sites::{ACCESS_KEY, Deployment, REGION, SECRET_KEY, Site};
+use quorate_sync::sites::{
+    PlacementError, Removal, SetPlacementRequest, SwitchKind, SwitchRequest,
+};
+
+use super::{BUCKET, REVOKED_KEY, delete, fail_over, get, isolate, put, settle, sleep, with_copies};
+
+const EXPIRY: &str = "<LifecycleConfiguration><Rule><ID>old</ID><Status>Enabled</Status>\
+                      <Filter></Filter><Expiration><Days>9</Days></Expiration></Rule>\
+                      </LifecycleConfiguration>";
+const REPLICATION: &str = "<ReplicationConfiguration>\
+    <Rule><Status>Enabled</Status><Priority>1</Priority><Filter></Filter>\
+    <DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>\
+    <Destination><Bucket>arn:aws:s3:::backup</Bucket></Destination></Rule>\
+    </ReplicationConfiguration>";
+
+async fn configure(site: &Site, setting: &str, xml: &'static str) -> Result<()> {
+    let method = if xml.is_empty() { Method::DELETE } else { Method::PUT };
+    let request = S3Request::bucket(method).query(setting, "").bytes(xml);
+    site.client(0).s3_ok(BUCKET, request).await.map(drop)
+}
+
+/// Returns whether each lifecycle rule is enabled.
+fn rules(site: &Site) -> Vec<bool> {
+    let bucket = site.node().unwrap().registry().bucket(BUCKET).unwrap();
+    bucket.settings.lifecycle.iter().map(|rule| rule.enabled).collect()
+}
+
+fn accepts(site: &Site, key: &str) -> bool {
+    site.node().unwrap().registry().principal(key, None).is_ok()
+}
+
+fn skew(site: &Site, seconds: i64) {
+    let world = site.cluster.world();
+    world.with_wall(world.nodes()[0], |wall| wall.jump(seconds * 1_000));
+}
+
+async fn revoke(site: &Site) -> Result<()> {
+    site.command(|node| async move { node.registry().delete_credential(REVOKED_KEY).await }).await
+}
+
+/// Adds an access key to the account of [`ACCESS_KEY`], or deletes the key if it exists.
+async fn toggle_key(site: &Site, id: &str) -> Result<()> {
+    let registry = site.node()?.registry().clone();
+    let owner = registry.credential(ACCESS_KEY).unwrap().owner.clone();
+    let change = registry.change_account(&owner, |edit| {
+        let new = NewAccessKey { id: Some(id.to_owned()), ..<_>::default() };
+        edit.delete_key(id).or_else(|_| edit.create_key(new).map(drop))
+    });
+    Box::pin(change).await?;
+    Ok(())
+}
+
+async fn promote(site: &Site) -> Result<()> {
+    let name = site.name;
+    site.command(|node| async move { node.sites().force_promote(name).await }).await
+}
+
+#[test]
+fn stale_site_catches_up_before_it_takes_over() {
+    with_copies(async |all, [east, west, north]| {
+        skew(north, 120);
+        sleep(all, 5).await;
+        east.create_key(REVOKED_KEY).await?;
+        configure(east, "lifecycle", EXPIRY).await?;
+        north.kill();
+        configure(east, "lifecycle", "").await?;
+        revoke(east).await?;
+        east.create_key("LATER").await?;
+        east.kill();
+        west.kill();
+        west.start();
+        north.start();
+        sleep(all, 8).await;
+        let registry = north.node()?.registry().clone();
+        let bucket = registry.bucket(BUCKET).unwrap();
+        Box::pin(registry.change_settings_fenced(&bucket, |_| Ok(()))).await?;
+
+        fail_over(east, north).await?;
+
+        for site in [north, west] {
+            let state = (rules(site), accepts(site, REVOKED_KEY), accepts(site, "LATER"));
+            assert_eq!(state, (vec![], false, true), "a stale entry wins at {}", site.name);
+            sleep(all, 5).await;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn returning_site_keeps_its_revocations_and_spares_new_keys() {
+    with_copies(async |all, [east, west]| {
+        east.create_key(REVOKED_KEY).await?;
+        east.create_key("ROTATED").await?;
+        for key in ["FIRST", "SECOND", "KEPT"] {
+            toggle_key(east, key).await?;
+        }
+        isolate(all, east);
+        revoke(east).await?;
+        toggle_key(east, "FIRST").await?;
+        toggle_key(east, "SECOND").await?;
+        let registry = east.node()?.registry().clone();
+        let leaked = registry.credential("ROTATED").unwrap();
+        let rotated = Box::pin(registry.rotate_secret(&leaked)).await?;
+        promote(west).await?;
+        toggle_key(west, "NEW").await?;
+
+        settle(all).await?;
+
+        for site in [east, west] {
+            let valid = [REVOKED_KEY, "FIRST", "KEPT", "NEW"].map(|key| accepts(site, key));
+            assert_eq!(valid, [false, false, true, true], "the wrong keys work at {}", site.name);
+            let current = site.node()?.registry().credential("ROTATED").unwrap();
+            assert_eq!(current.secret_access_key, rotated.secret_access_key);
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn deleted_expiry_rule_does_not_return_with_a_stale_principal() {
+    for (is_failed_over, expected) in [(false, vec![]), (true, vec![false])] {
+        with_copies(async |all, [east, west]| {
+            skew(west, 120);
+            sleep(all, 5).await;
+            configure(east, "lifecycle", EXPIRY).await?;
+            isolate(all, east);
+            configure(east, "lifecycle", "").await?;
+            promote(west).await?;
+            if is_failed_over {
+                fail_over(east, west).await?;
+            }
+
+            all.internet.heal();
+            sleep(all, 15).await;
+
+            for site in [east, west] {
+                assert_eq!(rules(site), expected, "the rule returns at {}", site.name);
+            }
+            let lost = east.node()?.sites().report().sites.remove(0).lost_changes;
+            assert_eq!(lost.iter().any(|it| it.contains("disabled")), is_failed_over, "{lost:?}");
+            Ok(())
+        });
+    }
+}
+
+async fn remove(site: &Site, at: &Site) -> Result<()> {
+    let name = site.name;
+    at.command(|node| async move { node.sites().remove(name, Removal::DropCopies).await }).await
+}
+
+/// Turns the site `north` into a separate cluster with a backup of the bucket.
+async fn back_up(all: &Deployment, home: &Site, north: &Site) -> Result<()> {
+    remove(north, home).await?;
+    sleep(all, 5).await;
+    north.client(0).s3_ok("replica", S3Request::bucket(Method::PUT)).await?;
+    let s3 = RemoteBucket {
+        bucket: "replica".to_owned(),
+        region: REGION.to_owned(),
+        access_key_id: ACCESS_KEY.to_owned(),
+        secret_access_key: Secret(SECRET_KEY.to_owned()),
+    };
+    let url = "https://north-1".parse().unwrap();
+    let target = Target { s3: Some(s3), ..Target::new("backup", url) };
+    home.command(|node| async move { node.registry().add_target(target).await }).await?;
+    configure(home, "replication", REPLICATION).await
+}
+
+#[test]
+fn removed_site_does_not_empty_the_backup() {
+    with_copies(async |all, [east, west, north]| {
+        Box::pin(back_up(all, east, north)).await?;
+        configure(east, "lifecycle", EXPIRY).await?;
+        let active = SetPlacementRequest { mode: Some(PlacementMode::Active), ..<_>::default() };
+        east.command(|node| async move {
+            node.placements().configure_placement(BUCKET, active).await
+        })
+        .await?;
+        let keys = ["unaware", "aware"];
+        for key in keys {
+            put(east, key, "kept").await?;
+        }
+        sleep(all, 5).await;
+        all.internet.cut("east", "west");
+        all.internet.cut("west", "east");
+        remove(west, east).await?;
+        sleep(all, 5).await;
+
+        for key in keys {
+            delete(west, key).await?;
+            sleep(all, 5).await;
+            all.internet.heal();
+            sleep(all, 10).await;
+
+            let backup = north.client(0).s3("replica", S3Request::new(Method::GET, key)).await?;
+            assert_eq!(backup.body, "kept", "the backup loses an object: {key}");
+        }
+        assert_eq!((rules(east), rules(west)), (vec![true], vec![false]));
+        Ok(())
+    });
+}
+
+#[test]
+fn quota_does_not_block_a_failback() {
+    with_copies(async |all, [east, west]| {
+        let registry = east.node()?.registry().clone();
+        let quota = SettingsChange::Quota(Quota { bytes: None, objects: Some(3) });
+        Box::pin(registry.change_settings(&registry.bucket(BUCKET).unwrap(), quota)).await?;
+        isolate(all, east);
+        fail_over(east, west).await?;
+        for site in [east, west] {
+            put(site, site.name, "last").await?;
+        }
+
+        assert!(settle(all).await.is_ok(), "the failed home never rejoins");
+
+        assert_eq!([get(east, "west").await?, get(west, "east").await?], ["last"; 2]);
+        assert!(put(west, "more", "rejected").await.is_err());
+        Ok(())
+    });
+}
+
+#[test]
+fn switches_succeed_with_the_permitted_clock_skew() {
+    with_copies(async |all, [east, west]| {
+        skew(west, 240);
+        sleep(all, 5).await;
+        for (at, to) in [(east, west), (east, east), (west, west), (west, east)].repeat(2) {
+            let request = SwitchRequest { to: to.name.to_owned(), ..<_>::default() };
+            let switch = at.command(|node| async move {
+                let (placements, kind) = (node.placements(), SwitchKind::Switch);
+                while !placements.switch_home(BUCKET, kind, request.clone()).await?.finished {}
+                Ok::<_, PlacementError>(())
+            });
+            let result = switch.await;
+            assert!(result.is_ok(), "a switch fails: {result:?}");
+
+            put(to, "changed", to.name).await?;
+            sleep(all, 2).await;
+            assert_eq!([get(east, "changed").await?, get(west, "changed").await?], [to.name; 2]);
+        }
+        Ok(())
+    });
+}
