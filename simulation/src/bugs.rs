@@ -368,42 +368,66 @@ pub const NAMED: &[Bug] = &[
     ),
     test(
         ("promotion-without-catch-up", "A forced promotion ignores the other sites."),
-        ("strong", "site_registry::control_plane::authority::stale_site_catches_up_before_it_takes_over"),
+        (
+            "strong",
+            "site_registry::control_plane::authority::stale_site_catches_up_before_it_takes_over",
+        ),
         "a stale entry wins",
     ),
     test(
         ("local-change-renews-entry", "A fence makes a stale entry look new."),
-        ("strong", "site_registry::control_plane::authority::stale_site_catches_up_before_it_takes_over"),
+        (
+            "strong",
+            "site_registry::control_plane::authority::stale_site_catches_up_before_it_takes_over",
+        ),
         "a stale entry wins",
     ),
     test(
         ("revocation-undone", "An older value replaces a revoked key."),
-        ("strong", "site_registry::control_plane::authority::returning_site_keeps_its_revocations_and_spares_new_keys"),
+        (
+            "strong",
+            "site_registry::control_plane::authority::returning_site_keeps_its_revocations_and_spares_new_keys",
+        ),
         "the wrong keys work",
     ),
     test(
         ("revisions-ignore-promotion", "Two principals use the same account revisions."),
-        ("strong", "site_registry::control_plane::authority::returning_site_keeps_its_revocations_and_spares_new_keys"),
+        (
+            "strong",
+            "site_registry::control_plane::authority::returning_site_keeps_its_revocations_and_spares_new_keys",
+        ),
         "the wrong keys work",
     ),
     test(
         ("home-adopts-stale-settings", "A stale principal replaces the home's settings."),
-        ("strong", "site_registry::control_plane::authority::deleted_expiry_rule_does_not_return_with_a_stale_principal"),
+        (
+            "strong",
+            "site_registry::control_plane::authority::deleted_expiry_rule_does_not_return_with_a_stale_principal",
+        ),
         "the rule returns",
     ),
     test(
         ("deleted-rule-returns", "A failback keeps an expiry rule that was deleted."),
-        ("strong", "site_registry::control_plane::authority::deleted_expiry_rule_does_not_return_with_a_stale_principal"),
+        (
+            "strong",
+            "site_registry::control_plane::authority::deleted_expiry_rule_does_not_return_with_a_stale_principal",
+        ),
         "the rule returns",
     ),
     test(
         ("removed-site-keeps-rules", "A removed site keeps replicating to targets."),
-        ("strong", "site_registry::control_plane::authority::removed_site_does_not_empty_the_backup"),
+        (
+            "strong",
+            "site_registry::control_plane::authority::removed_site_does_not_empty_the_backup",
+        ),
         "the backup loses an object",
     ),
     test(
         ("isolated-site-deletes-backup", "A site that may be removed deletes at targets."),
-        ("strong", "site_registry::control_plane::authority::removed_site_does_not_empty_the_backup"),
+        (
+            "strong",
+            "site_registry::control_plane::authority::removed_site_does_not_empty_the_backup",
+        ),
         "the backup loses an object",
     ),
     test(
@@ -413,7 +437,10 @@ pub const NAMED: &[Bug] = &[
     ),
     test(
         ("freeze-timed-by-wall-clock", "A freeze ends by another site's date."),
-        ("strong", "site_registry::control_plane::authority::switches_succeed_with_the_permitted_clock_skew"),
+        (
+            "strong",
+            "site_registry::control_plane::authority::switches_succeed_with_the_permitted_clock_skew",
+        ),
         "a switch fails",
     ),
     test(

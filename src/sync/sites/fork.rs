@@ -30,8 +30,9 @@ const SKEW_ALLOWANCE_MS: u64 = 2_000;
 fn has_stayed_home(site: &str, ours: &BucketEntry, theirs: &BucketEntry) -> bool {
     let placements = ours.settings.placement.as_deref().zip(theirs.settings.placement.as_deref());
     ours.created == theirs.created
-        && placements
-            .is_some_and(|(one, other)| one.home == site && other.home == site && one.term >= other.term)
+        && placements.is_some_and(|(one, other)| {
+            one.home == site && other.home == site && one.term >= other.term
+        })
 }
 
 /// Gives `theirs` the home's settings, except those that an operator can change at any site.
@@ -129,7 +130,8 @@ impl Sites {
         }
         let Some(entry) = current.entry else { return Ok(false) };
         let (mut wanted, mut disabled) = (self.with_own_decisions(own, entry), Vec::new());
-        if let (Some(Entry::Bucket(ours)), Some(Entry::Bucket(theirs))) = (&local.entry, &mut wanted)
+        if let (Some(Entry::Bucket(ours)), Some(Entry::Bucket(theirs))) =
+            (&local.entry, &mut wanted)
             && ours.created == theirs.created
             && local.changed.0 > known_until
             && !has_stayed_home(&own.list.principal, theirs, ours)

@@ -144,7 +144,9 @@ impl Maintenance {
         local: &str,
     ) -> Result<Option<PlacementChange>, PlacementError> {
         let (placements, site) = (Arc::clone(&self.placements), local.to_owned());
-        if let Some(freeze) = &placement.frozen && placements.freeze_remaining(bucket.name.as_str(), freeze).is_zero() {
+        if let Some(freeze) = &placement.frozen
+            && placements.freeze_remaining(bucket.name.as_str(), freeze).is_zero()
+        {
             return Ok(Some(PlacementChange::Thaw(freeze.clone())));
         }
         if placement.failed.contains_key(local) {

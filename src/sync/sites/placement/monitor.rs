@@ -281,7 +281,8 @@ impl Placements {
             };
         for bucket in &*buckets {
             let Some(placement) = bucket.settings.placement.as_deref() else { continue };
-            let frozen_for = placement.frozen.as_ref().map(|it| self.freeze_age(bucket.name.as_str(), it));
+            let frozen_for =
+                placement.frozen.as_ref().map(|it| self.freeze_age(bucket.name.as_str(), it));
             let checks = [
                 (PlacementProblem::Frozen, frozen_for.is_some_and(|time| time >= LONG_FREEZE)),
                 (PlacementProblem::HomeDown, self.monitor.is_down(&placement.home, now)),

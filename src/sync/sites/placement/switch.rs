@@ -263,8 +263,7 @@ impl Switch {
         if placement.home != *to {
             self.phase.set("pausing writes");
             placements.change(name, &PlacementChange::Freeze(freeze.clone()), &involved).await?;
-            let remaining =
-                placements.freeze_remaining(name, freeze);
+            let remaining = placements.freeze_remaining(name, freeze);
             let (clock, drain) = (placements.clock(), Box::pin(self.drain(freeze)));
             let drained = timeout_at(clock, deadline_in(clock, remaining), drain).await;
             drained.ok_or_else(|| self.late())??;

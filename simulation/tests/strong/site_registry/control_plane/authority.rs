@@ -12,7 +12,9 @@ use quorate_sync::sites::{
     PlacementError, Removal, SetPlacementRequest, SwitchKind, SwitchRequest,
 };
 
-use super::{BUCKET, REVOKED_KEY, delete, fail_over, get, isolate, put, settle, sleep, with_copies};
+use super::{
+    BUCKET, REVOKED_KEY, delete, fail_over, get, isolate, put, settle, sleep, with_copies,
+};
 
 const EXPIRY: &str = "<LifecycleConfiguration><Rule><ID>old</ID><Status>Enabled</Status>\
                       <Filter></Filter><Expiration><Days>9</Days></Expiration></Rule>\
@@ -181,9 +183,9 @@ fn removed_site_does_not_empty_the_backup() {
         Box::pin(back_up(all, east, north)).await?;
         configure(east, "lifecycle", EXPIRY).await?;
         let active = SetPlacementRequest { mode: Some(PlacementMode::Active), ..<_>::default() };
-        east.command(|node| async move {
-            node.placements().configure_placement(BUCKET, active).await
-        })
+        east.command(
+            |node| async move { node.placements().configure_placement(BUCKET, active).await },
+        )
         .await?;
         let keys = ["unaware", "aware"];
         for key in keys {
