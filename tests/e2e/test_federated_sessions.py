@@ -140,7 +140,7 @@ def test_a_claim_must_have_the_exact_name_of_a_policy(world: World) -> None:
 
 def test_an_unclear_name_of_a_restriction_refuses_the_sign_in(world: World) -> None:
     world.create_policy("no-pay", deny("s3:PutObject"))
-    for item in ("readonly,no-pay", "a; no-pay", "readonly no-pay", " no-pay", "/no-pay", '["no-pay"]'):
+    for item in ("readonly,no-pay", "a; no-pay", "readonly no-pay", " no-pay", "/org/no-pay", '["no-pay"]'):
         with refused("AccessDenied"):
             world.session(policy=["readwrite", item])
     for nested in (["no-pay"], {"name": "no-pay"}):

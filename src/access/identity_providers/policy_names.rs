@@ -43,6 +43,7 @@ fn possible_names<'a>(account: &Account, item: &'a str) -> Vec<&'a str> {
     let mut names = vec![item];
     for part in item.split([',', ';']) {
         let part = part.trim_matches(|c: char| c.is_whitespace() || "/[]\"'".contains(c));
+        let part = part.rsplit('/').next().unwrap_or(part);
         // A group such as `Finance Team` is not a list of policies.
         if part.split_whitespace().all(|word| account.policy_by_name(word).is_ok()) {
             names.extend(part.split_whitespace());
