@@ -186,6 +186,33 @@ fn replaced_home_does_not_expire_a_version_that_is_current_again() {
 }
 
 #[test]
+fn transitions_run_at_a_copy() {
+    for is_versioned in [false, true] {
+        with_sites(&["east", "west"], PlacementMode::Follow, async |sites, all| {
+            if is_versioned {
+                configure(&all[0], "versioning", VERSIONED).await;
+            }
+            let class = "<StorageClass>STANDARD_IA</StorageClass>";
+            let data = "cold".repeat(33_000);
+            send(&all[0], object(Method::PUT).bytes(data.clone())).await;
+            sites.sleep(3).await;
+
+            set_lifecycle(&all[0], &format!("<Transition><Days>1</Days>{class}</Transition>"))
+                .await;
+            sites.sleep(15).await;
+
+            sites.assert_everywhere(&data).await;
+            for site in all {
+                let head = send(site, object(Method::HEAD)).await.header("x-amz-storage-class");
+                assert_eq!(head.as_deref(), Some("STANDARD_IA"), "at {}", site.name);
+                let listing = send(site, S3Request::bucket(Method::GET)).await.body;
+                assert!(String::from_utf8_lossy(&listing).contains(class), "{listing:?}");
+            }
+        });
+    }
+}
+
+#[test]
 fn write_reaches_a_third_site_although_its_home_cannot() {
     with_sites(&["east", "west", "north"], PlacementMode::Follow, async |sites, all| {
         sites.0.internet.cut("east", "north");

@@ -14,7 +14,7 @@ use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::types::Key;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{
-    BucketSettings, ChangeSource, EventKind, ObjectChange, Purpose, Subscription, Tags,
+    BucketSettings, ChangeSource, EventKind, ObjectChange, Purpose, SiteAccess, Subscription, Tags,
 };
 
 use super::change_stamper::{ChangeStamper, raise_null_floor};
@@ -304,6 +304,13 @@ impl ChangeRecorder {
 
     /// Adds an entry for the subscriptions that select the change, if there are any.
     fn add(&self, outbox: &mut Outbox, draft: &Draft<'_>) -> Result<(), CatalogError> {
+        // Each site moves its own data between classes, and only the home announces it.
+        if draft.kind == EventKind::Transition
+            && self.settings.site_access != SiteAccess::Absent
+            && !self.settings.is_home()
+        {
+            return Ok(());
+        }
         if let Some(reason) = self.settings.write_refusal(&self.context.source)
             && !is_planted(Mutation::SiteAccessIgnored)
         {

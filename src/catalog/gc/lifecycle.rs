@@ -141,6 +141,16 @@ fn is_due_to_expire(
             || version.head.lock.check_deletion(Bypass::Nothing, now).is_ok())
 }
 
+/// Returns whether this site applies any rule to the versions of a bucket. A copy runs only
+/// transitions, because it receives the expirations from the home.
+fn acts_on_versions(bucket: &BucketRecord) -> bool {
+    let settings = &bucket.settings;
+    match settings.is_home() {
+        true => settings.is_writable_home(),
+        false => settings.lifecycle.iter().any(|rule| rule.enabled && rule.moves()),
+    }
+}
+
 /// Logs the failures that the next scan will retry.
 pub(super) fn log_failures(bucket: &BucketRecord, failures: &[CatalogError]) {
     if let Some(error) = failures.first() {
@@ -220,8 +230,7 @@ impl GarbageCollector {
     ) {
         let mut listings: Vec<Listing> = versions.into_iter().map(Listing::new).collect();
         while !listings.is_empty() {
-            // The other sites receive the expirations from the home.
-            let Some(bucket) = self.bucket_with_rules(bucket).filter(|it| it.settings.is_home())
+            let Some(bucket) = self.bucket_with_rules(bucket).filter(|it| acts_on_versions(it))
             else {
                 break;
             };
@@ -270,9 +279,9 @@ impl GarbageCollector {
     fn bucket_with_rules(&self, bucket: BucketId) -> Option<Arc<BucketRecord>> {
         let bucket = self.catalog.registry.bucket_by_id(bucket)?;
         let has_rules = bucket.settings.lifecycle.iter().any(|rule| rule.enabled);
-        let is_writable = bucket.settings.site_access == SiteAccess::Writable
+        let is_stored = bucket.settings.site_access != SiteAccess::Absent
             && (bucket.settings.placement.is_none() || self.catalog.registry.unready().is_none());
-        (bucket.level == Level::Strong && has_rules && is_writable).then_some(bucket)
+        (bucket.level == Level::Strong && has_rules && is_stored).then_some(bucket)
     }
 
     async fn apply_to_versions(
@@ -285,6 +294,9 @@ impl GarbageCollector {
         let now = now.get();
         let is_due = |version: &_| is_due_to_expire(bucket, version, (now, day));
         let (mut due, retained): (Vec<_>, Vec<_>) = ranked.into_iter().partition(is_due);
+        if !bucket.settings.is_home() {
+            due.clear();
+        }
         let Ok(layout) = self.catalog.coordinator.layout() else { return };
         let place =
             |it: &ListedVersion| (bucket.id, object_row(bucket, &it.head.key).partition(&layout));
@@ -405,7 +417,9 @@ impl GarbageCollector {
             let Some(bucket) = self.bucket_with_rules(bucket) else { return Ok(()) };
             let now = self.catalog.coordinator.context().confirmed_time().get();
             let rules = &bucket.settings.lifecycle;
-            if !rules.iter().any(|rule| rule.enabled && rule.abort_uploads.is_some()) {
+            if bucket.settings.site_access != SiteAccess::Writable
+                || !rules.iter().any(|rule| rule.enabled && rule.abort_uploads.is_some())
+            {
                 return Ok(());
             }
             let page = self.catalog.uploads().list_in(&bucket, Some(segment), &request).await?;

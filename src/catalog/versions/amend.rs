@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::change_recorder::Effect;
 use crate::error::CatalogError;
 use crate::locks::ObjectLock;
 use crate::object_record::{PutReceipt, RecordUpdate};
@@ -19,6 +20,7 @@ use quorate_base::env::probe;
 use quorate_base::types::Key;
 use quorate_cluster::tables::ReadDetail;
 use quorate_registry::BucketRecord;
+use quorate_registry::settings::StorageClass;
 
 use super::rows::{VersionChange, VersionUpdate};
 
@@ -108,9 +110,35 @@ impl Catalog {
         if name == version_state.name && version_state.location == VersionLocation::ObjectRecord {
             return self.amend_object_row(bucket, key, name, (change, started_at)).await;
         }
+        if name == version_state.name
+            && let Ok(class) = change(&found.object).map(|object| object.class)
+            && class != found.object.class
+        {
+            // The row changes last, so a transition that is interrupted here is still due.
+            Box::pin(self.set_listed_class(bucket, key, name, class)).await?;
+        }
         let version = VersionChange { key, name, record: &current, deleted: None };
         self.amend_version_row(bucket, version, (change, started_at)).await?;
         Ok(PutReceipt { head: record, served: found.served })
+    }
+
+    /// Sets the class that listings show for the current version `name`, which is in its own row.
+    async fn set_listed_class(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        name: VersionName,
+        class: StorageClass,
+    ) -> Result<(), CatalogError> {
+        let update = move |current: Option<&ObjectRow>, inline: &Bytes| {
+            let mut update = RecordUpdate::unchanged(current, inline);
+            let is_current = update.version_state.is_some_and(|state| state.name == name);
+            update.object.as_mut().filter(|_| is_current).ok_or(CatalogError::Overtaken)?.class =
+                class;
+            Ok(RecordUpdate { effect: Effect::RecordedElsewhere(0), ..update })
+        };
+        let started_at = self.coordinator.context().now();
+        self.update_object_row(bucket, key, Arc::new(update), started_at).await.map(drop)
     }
 
     async fn amend_object_row(
