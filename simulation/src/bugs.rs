@@ -877,6 +877,11 @@ pub const NAMED: &[Bug] = &[
         "the previous release cannot read the index",
     ),
     test(
+        ("null-version-not-fenced", "A read leaves a write from before versioning undecided."),
+        ("versions", "undecided_write_from_before_versioning_does_not_replace_the_null_version"),
+        "the null version was replaced",
+    ),
+    test(
         ("hub-skips-second-pass", "The hub of a round does not distribute the collected rows."),
         ("costs", "anti_entropy::one_round_carries_rows_between_all_replicas"),
         "a verified replica lacks rows",

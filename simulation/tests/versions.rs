@@ -625,3 +625,38 @@ fn version_listing_returns_each_common_prefix_once() {
         assert_eq!(page.next, None);
     });
 }
+
+#[test]
+fn undecided_write_from_before_versioning_does_not_replace_the_null_version() {
+    with_versions(10, |harness| async move {
+        let (catalog, network) =
+            (harness.node(0).catalog.clone(), harness.cluster.world().network());
+        let (name, owner) = ("young".parse().unwrap(), OwnerId("o".to_owned()));
+        let request = CreateBucket::new(name, owner, Level::Strong);
+        let before = catalog.registry().create_bucket(request).await.unwrap();
+        let put = async |size: usize| {
+            let (node, mut body) = (harness.node(2), ReadyBody::new(vec![7; size]));
+            let (object, always) = (NewObject::default(), WriteCondition::Always);
+            Box::pin(node.catalog.put_object(&before, key("k"), object, always, &mut body)).await
+        };
+        harness.sleep(Duration::from_secs(3)).await;
+        put(100).await.unwrap();
+        harness.sleep(Duration::from_secs(1)).await;
+        let (isolated, others) = (TestCluster::id(2), [0, 1].map(TestCluster::id));
+        others.iter().for_each(|other| network.cut(isolated, *other));
+        put(200).await.unwrap_err();
+        harness.cluster.crash(isolated);
+        harness.sleep(Duration::from_secs(15)).await;
+        let bucket = catalog.registry().set_versioning(&before, Versioning::Enabled).await.unwrap();
+        let harness = TestCluster { cluster: Arc::clone(&harness.cluster), bucket };
+        assert_eq!(harness.size(0, "k", Some(VersionId::Null)).await, Some(100));
+
+        others.iter().for_each(|other| network.heal(isolated, *other));
+        harness.restart(2).await;
+        harness.sleep(Duration::from_secs(15)).await;
+        harness.cluster.crash(TestCluster::id(1));
+
+        let size = harness.size(2, "k", Some(VersionId::Null)).await;
+        assert_eq!(size, Some(100), "the null version was replaced");
+    });
+}

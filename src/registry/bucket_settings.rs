@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::BucketId;
-use quorate_cluster::membership::facts::{POLICY_ACTIONS_REVISION, SITE_MERGE_REVISION};
+use quorate_cluster::membership::facts::{
+    POLICY_ACTIONS_REVISION, SITE_MERGE_REVISION, VERIFIED_COPY_REVISION,
+};
 use quorate_cluster::tables::{Level, Outcome, TableId};
 
 use super::changes::RegistryRequest;
@@ -172,6 +174,22 @@ impl Registry {
         Ok(changed)
     }
 
+    /// Returns the epoch at which versioning was last enabled, or zero if that is not recorded.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn versioned_since(&self, bucket: &BucketRecord) -> u64 {
+        self.cache.bucket_row(bucket.name.as_str()).and_then(|row| row.versioned_since).unwrap_or(0)
+    }
+
+    /// Returns `row` with this versioning state. The caller starts the next epoch if it differs.
+    pub(super) fn with_versioning(&self, row: &BucketRow, versioning: Versioning) -> BucketRow {
+        let enables = versioning == Versioning::Enabled
+            && row.versioning != versioning
+            && matches!(self.coordinator.member_below(VERIFIED_COPY_REVISION), Ok(None));
+        let versioned_since = enables.then(|| row.epoch.saturating_add(1)).or(row.versioned_since);
+        BucketRow { versioning, versioned_since, ..row.clone() }
+    }
+
     pub(super) async fn apply_versioning(
         &self,
         name: &BucketName,
@@ -200,7 +218,7 @@ impl Registry {
                               run 'quorate bucket set NAME --mode follow'";
                 Err(RegistryError::Refused { reason: reason.to_owned() })
             }
-            Level::Strong => Ok(BucketRow { versioning, ..row.clone() }),
+            Level::Strong => Ok(self.with_versioning(row, versioning)),
             level => Err(RegistryError::Unversionable { level }),
         };
         // An unchanged row is written again, because an earlier attempt may have reached too few

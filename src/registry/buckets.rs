@@ -108,6 +108,7 @@ impl CreateBucket {
             sloppy_until: None,
             entry_changed: None,
             plain_since: None,
+            versioned_since: None,
             former: Vec::new(),
         }
     }

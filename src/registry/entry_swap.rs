@@ -216,7 +216,7 @@ impl Registry {
             return Err(RegistryError::Unversionable { level: row.level });
         }
         let (owner, settings) = (wanted.owner.clone(), Arc::new(settings));
-        Ok(BucketRow { owner, epoch, versioning, lock, settings, ..row.clone() })
+        Ok(BucketRow { owner, epoch, lock, settings, ..self.with_versioning(row, versioning) })
     }
 }
 

@@ -64,6 +64,9 @@ pub(super) struct BucketRow {
     /// Epoch at which the bucket last stopped being `strong`, if it ever did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) plain_since: Option<u64>,
+    /// Epoch at which versioning was last enabled, unless an older release could read the row then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) versioned_since: Option<u64>,
     /// IDs of deleted buckets that had the same name, oldest first. No other record shows that they
     /// were deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -275,6 +278,7 @@ mod tests {
             sloppy_until: None,
             entry_changed: None,
             plain_since: None,
+            versioned_since: None,
             former: Vec::new(),
         };
         let credential = CredentialRow {

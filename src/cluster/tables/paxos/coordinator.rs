@@ -141,7 +141,8 @@ impl Coordinator {
 
     /// Runs a Paxos round that rewrites the latest value of a row on all replicas. The round writes
     /// `tombstone` if the row has no value.
-    pub(in crate::tables) async fn rewrite_latest(
+    #[doc(hidden)]
+    pub async fn rewrite_latest(
         &self,
         row: &RowKey,
         n: usize,
