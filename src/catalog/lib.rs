@@ -27,6 +27,7 @@ mod compat;
 mod condition;
 mod contents;
 mod delivery_marks;
+mod delivery_request;
 mod delivery_state;
 mod delivery_watermarks;
 mod encoding_policy;

@@ -5,10 +5,10 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::conflict::null_term_of;
+use crate::delivery_request::DeliveryRequest;
 use crate::encryption::{Encryption, MasterKeyRef};
 use crate::error::CatalogError;
 use crate::objects::{ByteStream, ObjectReader};
-use crate::outbox::DeliveryRequest;
 use crate::row_keys::object_row;
 use crate::rows::{
     ObjectRow, OutboxRow, Stamps, StoredObject, VersionContents, VersionId, VersionLocation,

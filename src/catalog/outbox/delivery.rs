@@ -2,29 +2,9 @@
 
 use async_trait::async_trait;
 
+pub use crate::delivery_request::DeliveryRequest;
 use crate::outbox_state::OverflowPolicy;
-use crate::rows::PendingChange;
 use crate::values::EntryDelivery;
-use crate::version_name::VersionName;
-use quorate_base::types::Key;
-use quorate_registry::BucketRecord;
-use quorate_registry::settings::Subscription;
-
-/// One change to deliver to one subscription.
-#[derive(Clone, Copy, Debug)]
-pub struct DeliveryRequest<'a> {
-    /// The current record of the bucket.
-    pub bucket: &'a BucketRecord,
-    /// The subscription.
-    pub subscription: &'a Subscription,
-    /// The object key.
-    pub key: &'a Key,
-    /// The change. A subscription that replicates objects receives only some of the unversioned
-    /// changes of a key, so it must send the key's current state, whatever the kind of the change.
-    pub change: &'a PendingChange,
-    /// The version in whose own row the change is recorded, if it is not in the object record.
-    pub version_row: Option<VersionName>,
-}
 
 /// The reason that a change was not delivered. The text is shown to operators, and must not contain
 /// a secret.

@@ -1,0 +1,23 @@
+//! The description of a delivery, which the dispatcher and exact replication share.
+
+use crate::rows::PendingChange;
+use crate::version_name::VersionName;
+use quorate_base::types::Key;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::Subscription;
+
+/// One change to deliver to one subscription.
+#[derive(Clone, Copy, Debug)]
+pub struct DeliveryRequest<'a> {
+    /// The current record of the bucket.
+    pub bucket: &'a BucketRecord,
+    /// The subscription.
+    pub subscription: &'a Subscription,
+    /// The object key.
+    pub key: &'a Key,
+    /// The change. A subscription that replicates objects receives only some of the unversioned
+    /// changes of a key, so it must send the key's current state, whatever the kind of the change.
+    pub change: &'a PendingChange,
+    /// The version in whose own row the change is recorded, if it is not in the object record.
+    pub version_row: Option<VersionName>,
+}
