@@ -882,6 +882,37 @@ pub const NAMED: &[Bug] = &[
         "the null version was replaced",
     ),
     test(
+        ("version-not-withdrawn", "A backup does not learn that a version was deleted."),
+        (
+            "version_deletions",
+            "backup_expires_an_undone_overwrite_and_keeps_the_last_current_version",
+        ),
+        "the backup is stale",
+    ),
+    test(
+        ("survivor-not-sent", "A version that is current again is not replicated again."),
+        ("version_deletions", "undeleted_version_returns_to_a_backup_that_has_expired_it"),
+        "the backup is stale",
+    ),
+    test(
+        ("absent-version-not-deleted", "Deleting a version that has not arrived does nothing."),
+        ("version_deletions", "version_that_was_deleted_before_it_arrived_stays_deleted"),
+        "the version returned",
+    ),
+    test(
+        ("blind-deletion-ignores-locks", "A deletion overrides a lock that it has not seen."),
+        ("version_deletions", "locked_version_survives_a_deletion_that_has_not_seen_it"),
+        "a lock was ignored",
+    ),
+    test(
+        ("link-not-recorded", "Only its sender can finish a half-received version."),
+        (
+            "strong",
+            "replicas::rules::half_received_version_reaches_a_third_site_without_its_sender",
+        ),
+        "the version stayed at one site",
+    ),
+    test(
         ("hub-skips-second-pass", "The hub of a round does not distribute the collected rows."),
         ("costs", "anti_entropy::one_round_carries_rows_between_all_replicas"),
         "a verified replica lacks rows",

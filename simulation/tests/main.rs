@@ -33,4 +33,5 @@ mod store_conformance;
 mod store_crash;
 mod store_speed;
 mod strong;
+mod version_deletions;
 mod versions;

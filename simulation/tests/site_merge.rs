@@ -22,15 +22,15 @@ use quorate_sync::sites::{
     ConflictAction, FailoverRequest, SetPlacementRequest, SwitchKind, SwitchRequest,
 };
 
-const BUCKET: &str = "data";
-const VERSIONED: &str =
+pub(crate) const BUCKET: &str = "data";
+pub(crate) const VERSIONED: &str =
     "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 
 /// Sites that all store [`BUCKET`], whose home is the first one. A day lasts four seconds.
 /// A last cluster with the name `backup` is not a site.
-struct Sites(Deployment);
+pub(crate) struct Sites(pub(crate) Deployment);
 
-fn with_sites(
+pub(crate) fn with_sites(
     names: &[&'static str],
     mode: PlacementMode,
     test: impl AsyncFnOnce(&Sites, &[Site]),
@@ -69,12 +69,12 @@ impl Sites {
         sites
     }
 
-    async fn sleep(&self, seconds: u64) {
+    pub(crate) async fn sleep(&self, seconds: u64) {
         self.0.time.sleep(Duration::from_secs(seconds)).await;
     }
 
     /// Cuts `east` off, and makes `west` the home.
-    async fn fail_over(&self) {
+    pub(crate) async fn fail_over(&self) {
         self.0.internet.cut("east", "west");
         self.0.internet.cut("west", "east");
         let request = FailoverRequest { site: "east".to_owned(), force: true, ..<_>::default() };
@@ -85,12 +85,12 @@ impl Sites {
         self.sleep(3).await;
     }
 
-    async fn heal(&self) {
+    pub(crate) async fn heal(&self) {
         self.0.internet.heal();
         self.sleep(10).await;
     }
 
-    async fn assert_everywhere(&self, data: &str) {
+    pub(crate) async fn assert_everywhere(&self, data: &str) {
         for site in &self.0.clusters {
             let response = send(site, object(Method::GET)).await;
             assert_eq!(
@@ -104,19 +104,19 @@ impl Sites {
     }
 }
 
-fn object(method: Method) -> S3Request {
+pub(crate) fn object(method: Method) -> S3Request {
     S3Request::new(method, "key")
 }
 
-async fn send(site: &Site, request: S3Request) -> HttpResponse {
+pub(crate) async fn send(site: &Site, request: S3Request) -> HttpResponse {
     Box::pin(site.client(0).s3_ok(BUCKET, request)).await.unwrap()
 }
 
-async fn configure(site: &Site, name: &str, xml: &str) {
+pub(crate) async fn configure(site: &Site, name: &str, xml: &str) {
     send(site, S3Request::bucket(Method::PUT).query(name, "").bytes(xml.to_owned())).await;
 }
 
-async fn enable_locks(site: &Site) {
+pub(crate) async fn enable_locks(site: &Site) {
     configure(site, "versioning", VERSIONED).await;
     let lock = "<ObjectLockEnabled>Enabled</ObjectLockEnabled>";
     configure(
@@ -127,7 +127,7 @@ async fn enable_locks(site: &Site) {
     .await;
 }
 
-async fn set_lifecycle(site: &Site, action: &str) {
+pub(crate) async fn set_lifecycle(site: &Site, action: &str) {
     let rule = format!("<Rule><Status>Enabled</Status><Filter></Filter>{action}</Rule>");
     configure(
         site,
@@ -138,7 +138,7 @@ async fn set_lifecycle(site: &Site, action: &str) {
 }
 
 /// Writes the key, and returns the version ID.
-async fn put(site: &Site, data: &'static str) -> String {
+pub(crate) async fn put(site: &Site, data: &'static str) -> String {
     send(site, object(Method::PUT).bytes(data)).await.header("x-amz-version-id").unwrap_or_default()
 }
 
@@ -322,7 +322,7 @@ async fn back_up(east: &Site) {
     replicate_all(east, "https://east-1").await;
 }
 
-async fn replicate_all(east: &Site, url: &str) {
+pub(crate) async fn replicate_all(east: &Site, url: &str) {
     add_backup(east, url).await;
     let rule = "<Rule><Status>Enabled</Status><Priority>1</Priority><Filter></Filter>\
                 <DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>\

@@ -7,11 +7,11 @@ use quorate_base::codec::decode_format;
 use quorate_cluster::tables::{
     Coordinator, Level, ReplicationError, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
-use quorate_registry::settings::Purpose;
+use quorate_registry::settings::{EventKind, Purpose};
 use quorate_registry::{BucketRecord, EmptinessCheck, shards};
 
 use super::outbox_index::outbox_in;
-use super::rows::ObjectRow;
+use super::rows::{Entry, ObjectRow};
 
 /// The number of rows read per scan.
 const PAGE_ROWS: usize = 8_000;
@@ -72,9 +72,13 @@ fn is_content(bucket: &BucketRecord, table: TableId, entry: &ScanEntry) -> bool 
     let ScanEntry::Row { record, .. } = entry else { return true };
     let Some(outbox) = outbox_in(table, record) else { return table != TableId::Versions };
     let is_live = |row: ObjectRow| row.object.is_some() || row.version_state.is_some();
+    // The withdrawal of a version is not delivered once its key has no versions.
+    let is_needed = |entry: &Entry| {
+        table != TableId::Versions
+            || entry.summary.as_ref().is_none_or(|it| it.kind != EventKind::Existing)
+    };
     let mut subscriptions = bucket.settings.subscriptions.iter();
-    subscriptions
-        .any(|it| it.purpose() != Purpose::Import && outbox.pending(it.id).next().is_some())
+    subscriptions.any(|it| it.purpose() != Purpose::Import && outbox.pending(it.id).any(is_needed))
         || (table == TableId::Objects && decode_format(record).ok().is_none_or(is_live))
 }
 

@@ -4,7 +4,7 @@ use crate::rows::PendingChange;
 use crate::version_name::VersionName;
 use quorate_base::types::Key;
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::Subscription;
+use quorate_registry::settings::{EventKind, Purpose, Subscription};
 
 /// One change to deliver to one subscription.
 #[derive(Clone, Copy, Debug)]
@@ -20,4 +20,15 @@ pub struct DeliveryRequest<'a> {
     pub change: &'a PendingChange,
     /// The version in whose own row the change is recorded, if it is not in the object record.
     pub version_row: Option<VersionName>,
+}
+
+impl DeliveryRequest<'_> {
+    /// Returns the deleted version that the target must retain as a noncurrent version, if the change
+    /// is such a withdrawal.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn withdrawn_version(&self) -> Option<VersionName> {
+        let is_backup = self.subscription.purpose() == Purpose::Replication;
+        self.version_row.filter(|_| is_backup && self.change.summary.kind == EventKind::Existing)
+    }
 }

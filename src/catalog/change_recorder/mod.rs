@@ -2,6 +2,7 @@
 //! runs inside Paxos rounds and performs no I/O.
 
 mod relay;
+mod version_notes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +29,7 @@ use super::service::Catalog;
 use super::write_context::WriteContext;
 
 pub(super) use relay::Relay;
+pub(super) use version_notes::VersionNote;
 
 /// The meaning of an update of an object record for subscribers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -62,6 +64,10 @@ pub(super) struct ReplicaEffect {
     pub(super) null_term: Option<u64>,
     /// The subscribers to which the change is passed on.
     pub(super) relay: Relay,
+    /// The record that the update adds to a version's row.
+    pub(super) note: Option<VersionNote>,
+    /// The time at which the change arrived, if the update finishes it later.
+    pub(super) received: Option<UnixMillis>,
 }
 
 /// The reason that a subscribed row was not written.
@@ -173,6 +179,10 @@ impl ChangeRecorder {
                 new.object.as_mut().map_or(&mut outbox.deleted, |object| &mut object.stamps);
             stamps.iter_mut().for_each(|stamps| stamps.event = Some(event));
         }
+        if let (Effect::Replica(replica), Some(entry)) = (effect, outbox.entries.get_mut(count)) {
+            // A restored site recognizes its outdated changes by their time.
+            entry.time = replica.received.unwrap_or(entry.time);
+        }
         match was_full && outbox.entries.len() > count {
             true => Err(RecordError::OutboxFull),
             false => Ok(outbox),
@@ -233,7 +243,9 @@ impl ChangeRecorder {
         let before = current.and_then(VersionRow::object).or(deleted);
         let kind = if new.stored.is_none() {
             drop_void_deletions(&mut outbox);
-            outbox.deleted = self.stamper.map(|it| Box::new(it.stamps_of_deletion(before)));
+            let is_blind = new.source == VersionRow::source_of(None);
+            let stamps = self.stamper.map(|it| it.stamps_of_deletion(before));
+            outbox.deleted = stamps.map(|stamps| Box::new(Stamps { is_blind, ..stamps }));
             Some(self.deletion_kind())
         } else {
             self.metadata_kind(before, new.object())
@@ -257,6 +269,10 @@ impl ChangeRecorder {
             drop_void_deletions(&mut outbox);
         }
         outbox.deleted = effect.deleted.clone().map(Box::new);
+        outbox.null_term = effect.null_term.or(outbox.null_term);
+        if let Some(note) = effect.note {
+            self.add_note(&mut outbox, note, effect.version);
+        }
         let kind = self.replica_kind(effect, before, new.object());
         self.add_to_version(outbox, (kind, effect.relay), (effect.version, before), new)
     }
@@ -278,6 +294,9 @@ impl ChangeRecorder {
             return Err(CatalogError::SlowDown { reason: reason.to_owned() });
         }
         self.add(&mut outbox, &Draft { kind, version, before, after, is_version_deletion, relay })?;
+        if is_version_deletion {
+            self.add_withdrawal(&mut outbox, version);
+        }
         relay::fold_relayed_changes(&mut outbox);
         Ok(outbox)
     }

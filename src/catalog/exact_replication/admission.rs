@@ -100,10 +100,12 @@ pub(super) fn admit(
             "only one of the two buckets is versioned; enable versioning on both",
         ));
     }
+    let is_withdrawal = matches!(change.state, SourceState::Withdrawn { .. });
     let is_first = change.name == VersionName::FIRST;
     require(&[
         (change.is_null || !is_first, "its version ID is reserved"),
         (change.is_versioned || is_first, "an unversioned object has a version ID"),
+        (change.is_versioned || !is_withdrawal, "an unversioned object is withdrawn"),
         (!is_first || change.state != SourceState::Marker, "a marker has no version ID"),
     ])?;
     let order = HybridTime(change.name.not_before());

@@ -8,12 +8,12 @@ use crate::error::CatalogError;
 use crate::kms_attributes::KmsAttributes;
 use crate::locks::ObjectLock;
 use crate::records::{ObjectSettings, PartMetadata};
-use crate::rows::{Stamps, VersionId, VersionName};
+use crate::rows::{ChangeSummary, Stamps, VersionId, VersionName, Withdrawal};
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::stored_length;
 use quorate_base::types::Key;
-use quorate_registry::KeyName;
 use quorate_registry::settings::{EventKind, StorageClass};
+use quorate_registry::{BucketRecord, KeyName};
 
 /// The encryption of an original.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +59,11 @@ pub(super) enum SourceState {
     Marker,
     /// The object or version was deleted permanently.
     Deleted,
+    /// The version was deleted permanently, and the receiver must retain it as a noncurrent version.
+    Withdrawn {
+        /// Whether the version would hide the sender's current version.
+        hides_current: bool,
+    },
 }
 
 /// The current state of one key or version at the sender.
@@ -88,12 +93,51 @@ pub struct ReplicaChange {
     /// Whether the sender has received the change from another site.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_relayed: bool,
+    /// The mark of a version that the sender retains as a backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) withdrawal: Option<Withdrawal>,
 }
 
 impl ReplicaChange {
+    /// Returns the deletion of the version `name`, without stamps. Other changes are derived from it.
+    pub(super) fn of_deleted(
+        bucket: &BucketRecord,
+        key: &Key,
+        name: VersionName,
+        summary: &ChangeSummary,
+    ) -> Self {
+        Self {
+            key: key.clone(),
+            is_versioned: bucket.is_versioned(),
+            kind: summary.kind,
+            name,
+            is_null: summary.version.is_none_or(|id| id == VersionId::Null),
+            written: HybridTime::default(),
+            stamps: Stamps::default(),
+            state: SourceState::Deleted,
+            origin: bucket.settings.placement.as_ref().map(|_| bucket.created.0),
+            null_term: None,
+            is_relayed: summary.relayed_from().is_some(),
+            withdrawal: None,
+        }
+    }
+
     /// Returns whether the change is a deletion or a delete marker.
     pub const fn is_deletion(&self) -> bool {
-        self.object().is_none()
+        matches!(self.state, SourceState::Marker | SourceState::Deleted)
+    }
+
+    /// Returns whether a release without withdrawals would end up with the wrong current version.
+    #[doc(hidden)]
+    pub const fn needs_withdrawals(&self) -> bool {
+        self.withdrawal.is_some()
+            || matches!(self.state, SourceState::Withdrawn { hides_current: true })
+    }
+
+    /// Returns whether the change deletes a version that the sender had not received.
+    #[doc(hidden)]
+    pub const fn is_blind_deletion(&self) -> bool {
+        self.stamps.is_blind
     }
 
     /// Returns the number of bytes of data that a new replica needs.
@@ -121,7 +165,7 @@ impl ReplicaChange {
     pub(super) const fn object(&self) -> Option<&SourceObject> {
         match &self.state {
             SourceState::Object(object) => Some(object),
-            SourceState::Marker | SourceState::Deleted => None,
+            SourceState::Marker | SourceState::Deleted | SourceState::Withdrawn { .. } => None,
         }
     }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::CatalogError;
 use crate::records::ObjectRecord;
-use crate::rows::{OutboxRow, VersionId, VersionName};
+use crate::rows::{OutboxRow, VersionId, VersionName, Withdrawal};
 use crate::service::{Catalog, ReplicationParams};
 use crate::versions::{ListVersions, VersionEntry, version_row};
 use quorate_base::codec::{Crc32c, encode_message};
@@ -151,6 +151,7 @@ impl DigestScope {
         coordinate: &VersionCoordinate,
         modified: UnixMillis,
         object: Option<&ObjectRecord>,
+        withdrawal: Option<Withdrawal>,
     ) -> Result<Option<[u8; 16]>, CatalogError> {
         let no_tags = Tags::default();
         let tags = object.map_or(&no_tags, |object| &object.settings.tags);
@@ -164,7 +165,12 @@ impl DigestScope {
         let access = object.filter(|_| self.rules.is_none());
         let access = access.map(|it| (&it.settings.owner, &it.settings.acl, it.lock));
         let tags: BTreeMap<&str, &str> = tags.iter().collect();
-        let hash = digest(&SHA256, &encode_message(&(coordinate, modified, data, tags, access))?);
+        let fields = (coordinate, modified, data, tags, access);
+        let encoded = match withdrawal {
+            Some(_) => encode_message(&(fields, "withdrawn"))?,
+            None => encode_message(&fields)?,
+        };
+        let hash = digest(&SHA256, &encoded);
         Ok(hash.as_ref().first_chunk().copied())
     }
 }
@@ -261,7 +267,9 @@ impl Catalog {
                     VersionCoordinate { key: head.key.clone(), name: version.name, is_null };
                 let object = Some(head).filter(|_| !version.is_marker);
                 page.next = Some(coordinate.clone());
-                if let Some(digest) = query.scope.digest_of(&coordinate, head.modified, object)? {
+                if let Some(digest) =
+                    query.scope.digest_of(&coordinate, head.modified, object, version.withdrawal)?
+                {
                     page.add_version(VersionDigest { coordinate, digest }, &wanted);
                 }
             }
@@ -365,12 +373,13 @@ impl Catalog {
             .into_iter()
             .flatten()
             .any(|outbox| subscriptions.iter().any(|it| outbox.is_pending(*it, Some(id))));
+        let withdrawal = rows.noncurrent_withdrawal();
         let Some((_, contents)) = rows.found.filter(|(name, _)| *name == coordinate.name) else {
             return Ok(VersionStatus { digest: None, is_pending });
         };
         let modified = UnixMillis(contents.written.millis());
         let object = contents.object.map(|object| object.to_record(key, modified));
-        let digest = scope.digest_of(coordinate, modified, object.as_ref())?;
+        let digest = scope.digest_of(coordinate, modified, object.as_ref(), withdrawal)?;
         Ok(VersionStatus { digest, is_pending })
     }
 }

@@ -231,7 +231,7 @@ impl Incoming {
             return Ok(Some(Decision::Keep(ReplicaOutcome::Ignored)));
         }
         let mut missed = object.lock;
-        if self.is_from_site() {
+        if self.is_from_site() && (!received.is_blind || has_bug("blind-deletion-ignores-locks")) {
             let (seen, local) = (received.fields(), stamps.fields());
             missed.retention.take_if(|_| seen.retention.covers(&local.retention));
             missed.hold.take_if(|_| seen.hold.covers(&local.hold));
@@ -323,7 +323,7 @@ impl Incoming {
             {
                 EventKind::Expire
             }
-            SourceState::Deleted => EventKind::Delete,
+            SourceState::Deleted | SourceState::Withdrawn { .. } => EventKind::Delete,
         }
     }
 }

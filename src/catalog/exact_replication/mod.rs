@@ -14,7 +14,8 @@
 //!
 //! # Failure cases
 //! - *The receiver crashes after it stored a version's row.* The sender repeats the change, which
-//!   links the row. Garbage collection counts the row as a reference in the meantime.
+//!   links the row. In a bucket with copies, the dispatcher also links it, because the sender may be
+//!   lost. Garbage collection counts the row as a reference in the meantime.
 //! - *The current version is deleted while an older replica is linked.* The link rewrites the object
 //!   record, so the deletion searches again for the newest remaining version.
 //! - *A version is deleted while it is linked.* The link is followed by the step that finishes an
@@ -31,11 +32,13 @@ mod digests;
 mod merge;
 mod metadata;
 mod outgoing;
+mod pending_link;
 mod receiver;
 mod set_aside;
 mod staging;
 mod unversioned;
 mod versioned;
+mod withdrawal;
 
 pub use admission::{ReplicaRights, ReplicaSender};
 

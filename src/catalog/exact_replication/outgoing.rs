@@ -16,7 +16,6 @@ use crate::rows::{
 };
 use crate::service::{Catalog, ReplicationParams};
 use crate::versions::version_row;
-use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
 use quorate_cluster::tables::ReadDetail;
@@ -104,31 +103,19 @@ impl Catalog {
         let (kind, version) = (request.change.summary.kind, request.change.summary.version);
         let id = version.unwrap_or(VersionId::Null);
         let deletion = |name, stamps| ReplicaChange {
-            key: key.clone(),
-            is_versioned: bucket.is_versioned(),
-            kind,
-            name,
-            is_null: id == VersionId::Null,
-            written: HybridTime::default(),
             stamps,
-            state: SourceState::Deleted,
-            origin: bucket.settings.placement.as_ref().map(|_| bucket.created.0),
-            null_term: None,
-            is_relayed: request.change.summary.relayed_from().is_some(),
+            ..ReplicaChange::of_deleted(bucket, key, name, &request.change.summary)
         };
         let without_data = |change| OutgoingReplica { change, reader: None };
-        if let Some(name) = request.version_row
-            && matches!(kind, EventKind::Delete | EventKind::Expire)
-        {
-            let (row, replication) =
-                (version_row(bucket, key, name), ReplicationParams::of(bucket));
-            let row = self.read::<VersionRow>(&row, replication, ReadDetail::Record).await?.row;
-            let row = row.filter(|row| row.stored.is_none());
-            let change = row.map(|row| deletion(name, deleted_in(&row).unwrap_or_default()));
-            return Ok(change.map(without_data));
+        let is_deleted = matches!(kind, EventKind::Delete | EventKind::Expire)
+            || request.withdrawn_version().is_some();
+        if let Some(name) = request.version_row.filter(|_| is_deleted) {
+            let change = self.read_version_deletion(request, deletion(name, Stamps::default()));
+            return Ok(Box::pin(change).await?.map(without_data));
         }
-        let VersionRows { record, found, .. } =
-            self.read_version_rows(bucket, (key, id), ReadDetail::RecordAndBytes).await?;
+        let rows = self.read_version_rows(bucket, (key, id), ReadDetail::RecordAndBytes).await?;
+        let withdrawal = rows.withdrawal_for(subscription.purpose());
+        let VersionRows { record, found, .. } = rows;
         if !bucket.is_versioned() && record.as_ref().is_some_and(|it| it.version_state.is_some()) {
             return Err(CatalogError::BucketChanging);
         }
@@ -155,6 +142,7 @@ impl Catalog {
         let marker = ReplicaChange {
             written,
             state: SourceState::Marker,
+            withdrawal,
             null_term: record.as_ref().filter(|_| id == VersionId::Null).and_then(null_term_of),
             ..deletion(name, Stamps::default())
         };
@@ -202,7 +190,7 @@ impl Catalog {
     }
 }
 
-fn deleted_in(row: &impl OutboxRow) -> Option<Stamps> {
+pub(super) fn deleted_in(row: &impl OutboxRow) -> Option<Stamps> {
     row.outbox()?.deleted.as_deref().cloned()
 }
 

@@ -13,6 +13,7 @@ use crate::rows::ObjectRow;
 use crate::service::Catalog;
 use crate::write_context::WriteContext;
 use quorate_base::causality::HybridTime;
+use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::types::Key;
 use quorate_cluster::tables::Level;
@@ -147,6 +148,20 @@ impl ReplicaReceiver<'_> {
             _ => context.clock.wall(),
         };
         admit(&mut change, self.sender, bucket, now)?;
+        let withdraws = matches!(change.state, SourceState::Withdrawn { .. });
+        if (withdraws || change.withdrawal.is_some()) && !self.catalog.supports_withdrawals() {
+            return Err(ReplicaError::Unready("a node runs an older release; finish the upgrade"));
+        }
+        Ok(self.incoming(change, now)?)
+    }
+
+    /// Adds the local circumstances to a valid change.
+    pub(super) fn incoming(
+        &self,
+        change: ReplicaChange,
+        now: UnixMillis,
+    ) -> Result<Incoming, CatalogError> {
+        let bucket = self.bucket;
         let overrides = change.kind == EventKind::Existing
             && matches!(self.sender, ReplicaSender::Bucket(_))
             && !is_replicated(bucket);
@@ -181,6 +196,7 @@ impl ReplicaReceiver<'_> {
                     Box::pin(self.merge_unversioned(incoming, begun)).await
                 }
                 SourceState::Deleted => Box::pin(self.merge_deletion(incoming)).await,
+                SourceState::Withdrawn { .. } => Box::pin(self.withdraw(incoming, begun)).await,
                 _ => Box::pin(self.merge_version(incoming, begun)).await,
             };
             match merged {

@@ -49,6 +49,7 @@ impl Catalog {
             is_null: true,
             origin: None,
             null_term: None,
+            withdrawal: None,
             ..change
         };
         let (sender, now) = (ReplicaSender::Bucket(rights), self.coordinator.context().now());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::change_recorder::{Effect, Relay, ReplicaEffect};
+use crate::change_recorder::{Effect, Relay, ReplicaEffect, VersionNote};
 use crate::error::CatalogError;
 use crate::object_record::RecordUpdate;
 use crate::row_keys::object_row;
@@ -19,6 +19,7 @@ use quorate_base::causality::HybridTime;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::env::probe;
 use quorate_cluster::tables::{NewRow, ReadDetail, RowToChange, Version, VersionOrder, era_of};
+use quorate_registry::settings::EventKind;
 
 use super::change::ReplicaOutcome;
 use super::merge::{Decision, Incoming};
@@ -41,6 +42,10 @@ pub(super) fn holds_version(record: Option<&ObjectRow>, name: VersionName) -> bo
 
 /// An update of a version's row, with its meaning for subscribers.
 pub(super) type RowUpdate = (VersionUpdate, ReplicaEffect);
+
+/// A function that returns the meaning of a link, given the key's state and the linked version.
+pub(super) type LinkEffect<'a> =
+    dyn Fn(Option<VersionState>, &VersionContents) -> ReplicaEffect + Sync + 'a;
 
 impl ReplicaReceiver<'_> {
     /// Merges a version or a delete marker.
@@ -77,8 +82,10 @@ impl ReplicaReceiver<'_> {
         }
         probe::crash_point("replica stored, not linked");
         // An earlier attempt may have stopped at any step, so a duplicate repeats all of them.
-        Box::pin(self.link(incoming, outcome)).await?;
-        Box::pin(self.catalog.finish_current_deletion(self.bucket, key)).await?;
+        let effect = |before: Option<VersionState>, contents: &VersionContents| {
+            link_effect(incoming, (before, outcome), contents)
+        };
+        Box::pin(self.link(incoming, begun, &effect)).await?;
         Ok(outcome)
     }
 
@@ -122,10 +129,29 @@ impl ReplicaReceiver<'_> {
         Ok(outcome)
     }
 
+    /// Runs the steps that follow the storing of a version's row.
+    pub(super) async fn link(
+        &self,
+        incoming: &Arc<Incoming>,
+        ticket: HybridTime,
+        effect: &LinkEffect<'_>,
+    ) -> Result<(), CatalogError> {
+        let (key, name) = (&incoming.change.key, incoming.change.name);
+        let linked = Box::pin(self.link_row(incoming, ticket, effect)).await?;
+        Box::pin(self.catalog.finish_current_deletion(self.bucket, key)).await?;
+        let Some(row) = linked else { return Ok(()) };
+        Box::pin(self.clear_link((key, name), &row)).await
+    }
+
     /// Makes the object record account for the row of the incoming version. The round changes the
     /// record's write even if the version is not the newest, which overtakes a concurrent search for
-    /// the newest remaining version.
-    async fn link(&self, incoming: &Incoming, stored: ReplicaOutcome) -> Result<(), CatalogError> {
+    /// the newest remaining version. Returns the row.
+    async fn link_row(
+        &self,
+        incoming: &Arc<Incoming>,
+        ticket: HybridTime,
+        effect: &LinkEffect<'_>,
+    ) -> Result<Option<VersionRow>, CatalogError> {
         let (catalog, bucket) = (&self.catalog, self.bucket);
         let (key, name) = (&incoming.change.key, incoming.change.name);
         let (row, replication) = (object_row(bucket, key), ReplicationParams::of(bucket));
@@ -137,18 +163,25 @@ impl ReplicaReceiver<'_> {
             return Err(CatalogError::Overtaken);
         }
         check_null_replacement(incoming, record.as_ref())?;
-        let contents = catalog.read_version_row(bucket, &version_row(bucket, key, name)).await?;
+        let row = catalog.read_row_of_version(bucket, &version_row(bucket, key, name)).await?;
+        let contents = row.as_ref().and_then(|row| row.stored.clone());
         let Some(contents) = contents.filter(|it| it.is_null == incoming.change.is_null) else {
-            return Ok(());
+            return Ok(row);
         };
+        let withdrawal = incoming.merged_withdrawal(row.as_ref(), ticket);
+        if withdrawal != row.as_ref().and_then(VersionRow::withdrawal) {
+            Box::pin(self.merge_mark(incoming, record.as_ref(), ticket)).await?;
+        }
+        // A `null` version must replace an older one, and is demoted afterwards.
+        let stays_below = withdrawal.is_some() && !contents.is_null;
         let before = record.as_ref().and_then(VersionState::of);
         let update = match (&record, before) {
             (Some(_), Some(before))
                 if before.name > name && is_planted(Mutation::OlderReplicaNotLinked) =>
             {
-                return Ok(());
+                return Ok(row);
             }
-            (Some(_), Some(before)) if before.name > name => {
+            (Some(_), Some(before)) if before.name > name || stays_below => {
                 let null = if contents.is_null { Some(name) } else { before.noncurrent_null };
                 Link::Below(VersionState { noncurrent_null: null, has_others: true, ..before })
             }
@@ -162,7 +195,7 @@ impl ReplicaReceiver<'_> {
             }
             _ => Link::Current(current_state(name, &contents, before, None)),
         };
-        let effect = link_effect(incoming, (before, stored), &contents);
+        let effect = effect(before, &contents);
         let expected = record.map(|record| record.version.first_order());
         let step = move |current: Option<&ObjectRow>, inline: &Bytes| {
             if current.map(|row| row.version.first_order()) != expected {
@@ -171,11 +204,11 @@ impl ReplicaReceiver<'_> {
             let effect = Effect::Replica(Box::new(effect.clone()));
             Ok(Step::Write(RecordUpdate { effect, ..update.of(current, inline, &contents) }))
         };
-        self.update_record(key, begun, step).await.map(drop)
+        self.update_record(key, begun, step).await.map(|_| row)
     }
 
     /// Deletes the row of a superseded `null` version, which an earlier attempt may have stored.
-    async fn discard_null(&self, incoming: &Incoming) -> Result<(), CatalogError> {
+    pub(super) async fn discard_null(&self, incoming: &Incoming) -> Result<(), CatalogError> {
         let update = |row: Option<&VersionRow>| {
             let row = row.filter(|row| row.stored.as_ref().is_some_and(|it| it.is_null));
             let source = row.ok_or(CatalogError::Superseded)?.source;
@@ -293,6 +326,12 @@ pub(super) fn merge_in_row(
             VersionContents { object: Some(*object), ..local }
         }
         Decision::Replace(replaced) => {
+            effect.null_term = incoming.change.null_term.filter(|_| incoming.is_from_site());
+            effect.note = Some(VersionNote::PendingLink(match incoming.change.kind {
+                // A backfill does not tell whether a lifecycle rule created the marker.
+                EventKind::Existing if incoming.change.is_deletion() => EventKind::ExpireMarker,
+                _ => incoming.event_kind(),
+            }));
             match incoming.check_saved(record, replaced).map(|()| incoming.contents(replaced))? {
                 Some(contents) => contents,
                 None => return Ok(Step::Skip(ReplicaOutcome::NeedsData)),

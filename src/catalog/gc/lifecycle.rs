@@ -39,6 +39,7 @@ use crate::error::CatalogError;
 use crate::jobs::Pace;
 use crate::locks::Bypass;
 use crate::row_keys::object_row;
+use crate::rows::Succession;
 use crate::uploads::ListUploads;
 use crate::versions::{ListVersions, ListedVersion, VersionEntry, VersionsPage};
 use crate::write_context::WriteContext;
@@ -85,31 +86,34 @@ pub(super) const FAILURES_MAX: usize = 32;
 #[derive(Default)]
 struct VersionRanker {
     key: Option<Key>,
-    /// The time at which the previously listed version was written, and the number of noncurrent
-    /// versions listed so far.
-    successor: Option<(UnixMillis, u32)>,
-    /// The current delete marker, as long as no older version has been listed.
+    succession: Succession,
+    /// Whether the current version has been listed. Only withdrawn versions precede it.
+    has_current: bool,
+    /// The current delete marker, as long as no other version has been listed.
     marker: Option<ListedVersion>,
 }
 
 impl VersionRanker {
     /// Adds the next version. Returns the versions whose rank is now known.
     fn push(&mut self, version: ListedVersion) -> Vec<(ListedVersion, VersionPosition)> {
-        let modified = version.head.modified;
+        let (modified, mut ranked) = (version.head.modified, Vec::new());
         if self.key.as_ref() != Some(&version.head.key) {
-            let mut ranked = self.finish();
-            self.key = Some(version.head.key.clone());
-            self.successor = Some((modified, 0));
-            match version.is_marker {
-                true => self.marker = Some(version),
-                false => ranked.push((version, VersionPosition::Current)),
-            }
+            ranked = self.finish();
+            *self = Self { key: Some(version.head.key.clone()), ..Self::default() };
+        }
+        if self.has_current || version.withdrawal.is_some() {
+            self.marker = None;
+            let rank = self.succession.pass_noncurrent(modified, version.withdrawal);
+            ranked.push((version, rank));
             return ranked;
         }
-        self.marker = None;
-        let (since, newer) = self.successor.unwrap_or((modified, 0));
-        self.successor = Some((modified, newer.saturating_add(1)));
-        vec![(version, VersionPosition::Noncurrent { since, newer })]
+        self.has_current = true;
+        self.succession.pass_current(modified);
+        match version.is_marker {
+            true => self.marker = Some(version).filter(|_| self.succession.noncurrent == 0),
+            false => ranked.push((version, VersionPosition::Current)),
+        }
+        ranked
     }
 
     /// Finishes the current key. Returns its delete marker if the key has no other version.
@@ -280,7 +284,7 @@ impl GarbageCollector {
         let bucket = self.catalog.registry.bucket_by_id(bucket)?;
         let has_rules = bucket.settings.lifecycle.iter().any(|rule| rule.enabled);
         let is_stored = bucket.settings.site_access != SiteAccess::Absent
-            && (bucket.settings.placement.is_none() || self.catalog.registry.unready().is_none());
+            && self.catalog.registry.unready().is_none();
         (bucket.level == Level::Strong && has_rules && is_stored).then_some(bucket)
     }
 

@@ -10,8 +10,8 @@ use crate::jobs::{NEVER, SHARD_BYTES, earliest};
 use crate::locks::Bypass;
 use crate::row_keys::parse_upload_key;
 use crate::rows::{
-    ObjectRow, UploadKind, UploadRow, UploadState, VersionContents, VersionLocation, VersionRow,
-    VersionState, parse_version_key,
+    ObjectRow, Succession, UploadKind, UploadRow, UploadState, VersionContents, VersionLocation,
+    VersionRow, VersionState, parse_version_key,
 };
 use quorate_base::codec::decode_format;
 use quorate_base::env::UnixMillis;
@@ -42,9 +42,9 @@ impl DueTimes {
 struct History {
     state: VersionState,
     current: VersionContents,
-    /// The time at which the last visited version was written.
-    since: UnixMillis,
-    noncurrent: u32,
+    succession: Succession,
+    /// Whether `succession` has visited the current version.
+    has_current: bool,
 }
 
 struct Evaluation<'a> {
@@ -75,8 +75,8 @@ impl Evaluation<'_> {
         if self.histories.values().any(has_rows) {
             self.scan(meta, keys, TableId::Versions, Self::add_version)?;
         }
-        for (key, History { current, noncurrent, .. }) in std::mem::take(&mut self.histories) {
-            let is_lone = current.object.is_none() && noncurrent == 0;
+        for (key, History { current, succession, .. }) in std::mem::take(&mut self.histories) {
+            let is_lone = current.object.is_none() && succession.noncurrent == 0;
             let rank = if is_lone { VersionPosition::LoneMarker } else { VersionPosition::Current };
             self.schedule(&key, &current, rank)?;
         }
@@ -109,31 +109,34 @@ impl Evaluation<'_> {
         let row = decode_format::<ObjectRow>(record).ok()?;
         if let Some(state) = VersionState::of(&row) {
             let current = VersionContents::of(&row, &state, Bytes::new());
-            let since = UnixMillis(current.written.millis());
             self.histories.insert(
                 Bytes::copy_from_slice(key),
-                History { state, current, since, noncurrent: 0 },
+                History { state, current, succession: Succession::default(), has_current: false },
             );
         }
         Some(())
     }
 
     fn add_version(&mut self, sort: &[u8], record: &[u8]) -> Option<()> {
-        let Some(version) = decode_format::<VersionRow>(record).ok()?.stored else {
+        let row = decode_format::<VersionRow>(record).ok()?;
+        let withdrawal = row.withdrawal();
+        let Some(version) = row.stored else {
             return Some(());
         };
         let (key, name) = parse_version_key(sort)?;
         let history =
             self.histories.get_mut(&key).filter(|it| it.state.is_valid_row(name, &version));
         let Some(history) = history else { return Some(()) };
-        let written = UnixMillis(version.written.millis());
-        if name < history.state.name {
-            let rank =
-                VersionPosition::Noncurrent { since: history.since, newer: history.noncurrent };
-            (history.since, history.noncurrent) = (written, history.noncurrent.saturating_add(1));
+        if name < history.state.name && !history.has_current {
+            history.has_current = true;
+            history.succession.pass_current(UnixMillis(history.current.written.millis()));
+        }
+        if name < history.state.name || (name > history.state.name && withdrawal.is_some()) {
+            let written = UnixMillis(version.written.millis());
+            let rank = history.succession.pass_noncurrent(written, withdrawal);
             self.schedule(&key, &version, rank)?;
         } else if name == history.state.name && history.state.location == VersionLocation::OwnRow {
-            (history.current, history.since) = (version, written);
+            history.current = version;
         }
         Some(())
     }

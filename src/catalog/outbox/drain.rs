@@ -80,7 +80,15 @@ impl KeyDrain {
         let record = object_row_of(&self.object);
         let outbox = self.read_outbox::<ObjectRow>(&record).await?;
         self.observed = outbox.sequencer;
-        self.drain_record(&record, &outbox).await?;
+        if let Err(error) = self.drain_record(&record, &outbox).await {
+            // A link does not depend on the lane's target, which may have failed permanently.
+            if let Some((_, name)) =
+                parse_version_key(&row.sort).filter(|_| row.table == TableId::Versions)
+            {
+                Box::pin(self.catalog.finish_link(&self.bucket, &self.key, name)).await?;
+            }
+            return Err(error);
+        }
         if row.table != TableId::Versions {
             return Ok(());
         }
@@ -92,7 +100,7 @@ impl KeyDrain {
                 Ok(self.acknowledge::<VersionRow>(row, sequencer, None).await?)
             }
             Some(_) => Ok(()),
-            None => self.drain_version(row).await,
+            None => Box::pin(self.drain_version(row)).await,
         }
     }
 
@@ -132,7 +140,10 @@ impl KeyDrain {
         Ok(Box::pin(store.acknowledge_entry((bucket, key), id, snapshot.into_inner())).await?)
     }
 
-    async fn read_outbox<R: OutboxRow>(&self, row: &RowKey) -> Result<Outbox, CatalogError> {
+    pub(super) async fn read_outbox<R: OutboxRow>(
+        &self,
+        row: &RowKey,
+    ) -> Result<Outbox, CatalogError> {
         let replication = ReplicationParams::of(&self.bucket);
         if is_planted(Mutation::DeliverUndecided) {
             let local = self.catalog.coordinator.own_copy(row, replication.n).await;
@@ -226,43 +237,30 @@ impl KeyDrain {
         Ok(())
     }
 
-    /// Delivers the changes in the row of a version.
-    async fn drain_version(&mut self, row: &RowKey) -> Result<(), DrainError> {
-        let outbox = self.read_outbox::<VersionRow>(row).await?;
-        self.observed = outbox.sequencer;
-        let changes: Vec<_> =
-            outbox.pending(self.lane.subscription).filter_map(Entry::change).collect();
-        for change in changes {
-            if !change.summary.kind.is_deletion() || self.is_deleted(row).await? {
-                self.deliver(&change, parse_version_key(&row.sort).map(|(_, name)| name)).await?;
-            }
-            self.acknowledge::<VersionRow>(row, change.sequencer, None).await?;
-        }
-        Ok(())
-    }
-
-    /// Returns whether the deletion in a version's row took effect. A concurrent change of the
-    /// current version, such as a legal hold, makes the deletion void.
-    async fn is_deleted(&self, row: &RowKey) -> Result<bool, CatalogError> {
-        let Some((_, name)) = parse_version_key(&row.sort) else { return Ok(false) };
-        if is_planted(Mutation::DeliverVoidDeletion) {
-            return Ok(true);
-        }
-        Box::pin(self.catalog.finish_current_deletion(&self.bucket, &self.key)).await?;
-        Ok(!Box::pin(self.catalog.still_exists(&self.bucket, &self.key, name)).await?)
-    }
-
-    /// Delivers one change, unless its subscription has been removed.
-    async fn deliver(
+    /// Delivers one change, and records a permanent rejection.
+    pub(super) async fn deliver(
         &mut self,
         change: &PendingChange,
         version_row: Option<VersionName>,
     ) -> Result<(), DrainError> {
+        if !self.try_deliver(change, version_row).await? {
+            self.record_failure(change, version_row).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends one change, unless its subscription has been removed. Returns `false` if the target
+    /// rejected it permanently.
+    pub(super) async fn try_deliver(
+        &mut self,
+        change: &PendingChange,
+        version_row: Option<VersionName>,
+    ) -> Result<bool, DrainError> {
         let current = self.catalog.registry.bucket_by_id(self.lane.bucket);
         self.bucket = current.ok_or(CatalogError::NoSuchBucket)?;
         let Some(subscription) = self.bucket.settings.subscriptions.get(self.lane.subscription)
         else {
-            return Ok(());
+            return Ok(true);
         };
         let (bucket, key) = (&*self.bucket, &self.key);
         let request = DeliveryRequest { bucket, subscription, key, change, version_row };
@@ -277,9 +275,11 @@ impl KeyDrain {
                 let lag = std::time::Duration::from_millis(now.0.saturating_sub(change.time.0));
                 DELIVERY_LAG.with_label_values(&[target, purpose]).observe(lag.as_secs_f64());
                 probe::crash_point("change delivered, not acknowledged");
-                Ok(())
+                Ok(true)
             }
-            Err(DeliveryError::Retry(_)) if is_planted(Mutation::AcknowledgeUndelivered) => Ok(()),
+            Err(DeliveryError::Retry(_)) if is_planted(Mutation::AcknowledgeUndelivered) => {
+                Ok(true)
+            }
             Err(DeliveryError::Retry(reason)) => {
                 count("retry");
                 Err(DrainError::Target(format!("{reason} (key '{key}')")))
@@ -288,21 +288,20 @@ impl KeyDrain {
                 count("failed");
                 let (bucket, key) = (&bucket.name, key.as_str());
                 log::warn!(%bucket, key, target, reason, "target permanently rejected a change");
-                Ok(self.record_failure(change, version_row).await?)
+                Ok(false)
             }
         }
     }
 
     /// Gives the version of a rejected change the status `FAILED`. This must be durable before the
     /// change counts as delivered, because any later acknowledgement would leave it `COMPLETED`.
-    async fn record_failure(
+    pub(super) async fn record_failure(
         &self,
         change: &PendingChange,
         version_row: Option<VersionName>,
     ) -> Result<(), CatalogError> {
         let through = match version_row {
             None => change.sequencer,
-            Some(_) if change.summary.kind.is_deletion() => return Ok(()),
             // The sequencer of a version's row says nothing about the object record's entries.
             Some(_) => 0,
         };
@@ -311,7 +310,7 @@ impl KeyDrain {
         self.acknowledge::<ObjectRow>(&object_row_of(&self.object), through, Some(failure)).await
     }
 
-    async fn acknowledge<R: OutboxRow>(
+    pub(super) async fn acknowledge<R: OutboxRow>(
         &self,
         row: &RowKey,
         through: u64,

@@ -30,6 +30,7 @@ mod drain;
 mod lane;
 mod metrics;
 mod status;
+mod version_drain;
 mod worker;
 
 pub use delivery::{BacklogLimit, Delivery, DeliveryError, DeliveryRequest};

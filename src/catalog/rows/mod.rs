@@ -8,6 +8,7 @@ mod stamps;
 mod upload;
 mod version;
 mod version_state;
+mod withdrawal;
 
 pub(super) use super::version_name::{
     VersionId, VersionName, parse_version_key, version_row_of, versions_of_key, versions_prefix,
@@ -22,6 +23,7 @@ pub(super) use stamps::{ChangeStamp, SourceStamps, Stamps};
 pub(super) use upload::{AttemptProgress, UploadKind, UploadRow, UploadState};
 pub(super) use version::{VersionContents, VersionRow};
 pub(super) use version_state::{PendingVersion, without_data};
+pub(super) use withdrawal::{Succession, Withdrawal};
 
 #[cfg(test)]
 mod tests;

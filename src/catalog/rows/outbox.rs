@@ -23,6 +23,7 @@ use quorate_registry::settings::{EventKind, SubscriptionId};
 
 use super::VersionName;
 use super::stamps::Stamps;
+use super::withdrawal::Withdrawal;
 
 /// The format number of a row that has an outbox. Older releases reject it instead of dropping the
 /// outbox.
@@ -77,6 +78,13 @@ impl ChangeSummary {
             .filter(|it| it.request_id.is_empty())?
             .principal
             .strip_prefix(SITE_PRINCIPAL)
+    }
+
+    /// Returns whether this change, which is in a version's row, records that the version was received
+    /// but may not be linked. All other new versions are recorded in the object record.
+    pub(crate) const fn is_pending_link(&self) -> bool {
+        self.kind.is_creation()
+            || matches!(self.kind, EventKind::DeleteMarker | EventKind::ExpireMarker)
     }
 
     /// Returns a summary without object metadata.
@@ -149,6 +157,9 @@ pub(crate) struct Outbox {
     /// The term in which the newest `null` version was written, if the bucket exchanges replicas.
     #[serde(rename = "m", default, skip_serializing_if = "Option::is_none")]
     pub(crate) null_term: Option<u64>,
+    /// The mark of a version that the source of this backup has deleted. It may precede the version.
+    #[serde(rename = "w", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) withdrawal: Option<Box<Withdrawal>>,
 }
 
 impl Outbox {

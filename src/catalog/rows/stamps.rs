@@ -97,6 +97,9 @@ pub(crate) struct Stamps {
     /// Whether a lifecycle rule made the deletion.
     #[serde(rename = "x", default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_expiry: bool,
+    /// Whether the deleted version had not arrived, so that the deletion saw none of its locks.
+    #[serde(rename = "u", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_blind: bool,
 }
 
 impl Stamps {

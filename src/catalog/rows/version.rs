@@ -12,6 +12,7 @@ use quorate_registry::BucketRecord;
 
 use super::object::{BodyLocation, ObjectRow, StoredObject, VersionState};
 use super::outbox::{OUTBOX_FORMAT, Outbox, OutboxRow};
+use super::withdrawal::Withdrawal;
 
 /// The contents of an object version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +80,16 @@ impl VersionRow {
     /// Returns the object, or `None` for a delete marker or a deleted version.
     pub(crate) fn object(&self) -> Option<&StoredObject> {
         self.stored.as_ref()?.object.as_ref()
+    }
+
+    /// Returns the version's mark, if the version is withdrawn.
+    pub(crate) fn withdrawal(&self) -> Option<Withdrawal> {
+        self.outbox()?.withdrawal.as_deref().copied()
+    }
+
+    /// Returns the source of `row`. That of a missing row applies to no write.
+    pub(crate) fn source_of(row: Option<&Self>) -> VersionOrder {
+        row.map_or_else(|| Version::unminted().order(), |row| row.source)
     }
 
     /// Returns the upload from which the version was completed, if any.

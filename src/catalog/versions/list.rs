@@ -9,8 +9,8 @@ use crate::origin::{OriginEntry, OriginQuery, import_of};
 use crate::pagination::page_start;
 use crate::records::ObjectRecord;
 use crate::rows::{
-    ObjectRow, VersionContents, VersionId, VersionLocation, VersionName, VersionState,
-    versions_of_key,
+    ObjectRow, VersionContents, VersionId, VersionLocation, VersionName, VersionRow, VersionState,
+    Withdrawal, versions_of_key,
 };
 use crate::scan_ranges::slices_of;
 use crate::service::Catalog;
@@ -58,6 +58,8 @@ pub struct ListedVersion {
     pub(crate) record_write: Option<VersionOrder>,
     /// The internal name, after which the next page can start.
     pub(crate) name: VersionName,
+    /// The mark of a withdrawn version that is not current.
+    pub(crate) withdrawal: Option<Withdrawal>,
 }
 
 impl ListedVersion {
@@ -168,6 +170,7 @@ impl Catalog {
                 is_marker: false,
                 record_write: None,
                 name: VersionName::FIRST,
+                withdrawal: None,
             })))
         });
         let added: Vec<VersionEntry> = added.collect();
@@ -256,20 +259,18 @@ impl Catalog {
             VersionId::Named(name) => *name,
             VersionId::Null => version_state.null().unwrap_or(version_state.name),
         });
-        if version_state.location == VersionLocation::ObjectRecord
-            && after.is_none_or(|after| version_state.name < after)
-        {
-            let current = VersionContents::of(&object_row, &version_state, Bytes::new());
-            builder.page.push(&listed, version_state.name, current);
-        }
-        self.add_version_rows(bucket, listed, after, builder).await
+        let is_held = version_state.location == VersionLocation::ObjectRecord
+            && after.is_none_or(|after| version_state.name < after);
+        let held = is_held.then(|| VersionContents::of(&object_row, &version_state, Bytes::new()));
+        self.add_versions(bucket, listed, held, after, builder).await
     }
 
-    /// Adds the version rows of one key to the page.
-    async fn add_version_rows(
+    /// Adds the version rows of one key to the page, and the version `held` by its object record.
+    async fn add_versions(
         &self,
         bucket: &BucketRecord,
         mut listed: ListedKey<'_>,
+        mut held: Option<VersionContents>,
         after: Option<VersionName>,
         builder: &mut PageBuilder,
     ) -> Result<(), CatalogError> {
@@ -287,8 +288,14 @@ impl Catalog {
             listed.version_state.location == VersionLocation::ObjectRecord || after.is_some();
         while (listed.version_state.has_others || !is_certain) && !builder.is_full() {
             let row = builder.rows.next_from(&self.coordinator, key.as_bytes(), &start).await?;
+            let is_above = row.as_ref().is_some_and(|(name, _)| *name > listed.version_state.name);
+            let is_withdrawn = row.as_ref().is_some_and(|(_, row)| row.withdrawal().is_some());
+            if let Some(current) = held.take_if(|_| !is_above) {
+                builder.page.push(&listed, listed.version_state.name, current, None);
+            }
+            let precedes_current = is_above && is_withdrawn;
             let is_first = |(name, _): &(VersionName, _)| is_current(*name, &listed.version_state);
-            if !is_certain && !row.as_ref().is_some_and(is_first) {
+            if !is_certain && !precedes_current && !row.as_ref().is_some_and(is_first) {
                 // The object record points to a version that is being deleted. Finish the deletion
                 // before any client observes it.
                 self.finish_current_deletion(bucket, key).await?;
@@ -296,17 +303,12 @@ impl Catalog {
                 let Some(version_state) = VersionState::of(&now) else { return Ok(()) };
                 listed = ListedKey { key, version_state, record_write: now.version.first_order() };
             }
-            is_certain = true;
+            is_certain |= !precedes_current;
             let Some((name, row)) = row else { break };
-            // Skip a row that is only a copy of the version in the object record.
-            let version_state = &listed.version_state;
-            let is_shown = |stored: &VersionContents| {
-                version_state.is_valid_row(name, stored)
-                    && (name < version_state.name || is_current(name, version_state))
-            };
-            if let Some(stored) = row.stored.filter(is_shown) {
-                builder.page.push(&listed, name, stored);
-            }
+            builder.page.push_row(&listed, name, row);
+        }
+        if let Some(current) = held {
+            builder.page.push(&listed, listed.version_state.name, current, None);
         }
         builder.page.served.degraded |= builder.rows.is_degraded;
         Ok(())
@@ -321,7 +323,25 @@ impl PageBuilder {
 }
 
 impl VersionsPage {
-    fn push(&mut self, listed_key: &ListedKey<'_>, name: VersionName, stored: VersionContents) {
+    /// Adds a row, unless it is not linked or is only a copy of the version in the object record.
+    fn push_row(&mut self, listed_key: &ListedKey<'_>, name: VersionName, row: VersionRow) {
+        let state = &listed_key.version_state;
+        let withdrawal = row.withdrawal().filter(|_| name != state.name);
+        let is_shown = name < state.name
+            || withdrawal.is_some()
+            || (name == state.name && state.location == VersionLocation::OwnRow);
+        if let Some(stored) = row.stored.filter(|it| is_shown && state.is_valid_row(name, it)) {
+            self.push(listed_key, name, stored, withdrawal);
+        }
+    }
+
+    fn push(
+        &mut self,
+        listed_key: &ListedKey<'_>,
+        name: VersionName,
+        stored: VersionContents,
+        withdrawal: Option<Withdrawal>,
+    ) {
         let key = listed_key.key;
         let id = if stored.is_null { VersionId::Null } else { VersionId::Named(name) };
         let modified = UnixMillis(stored.written.millis());
@@ -331,7 +351,15 @@ impl VersionsPage {
         let record = stored.object.map_or_else(marker, |object| object.to_record(key, modified));
         let is_latest = name == listed_key.version_state.name;
         let record_write = is_latest.then_some(listed_key.record_write);
-        let listed = ListedVersion { head: record, id, is_latest, is_marker, record_write, name };
+        let listed = ListedVersion {
+            head: record,
+            id,
+            is_latest,
+            is_marker,
+            record_write,
+            name,
+            withdrawal,
+        };
         self.entries.push(VersionEntry::Version(Box::new(listed)));
     }
 

@@ -17,6 +17,8 @@
 //!    alone determine whether a bucket is empty.
 //! 4. At most one version has the ID `null`: either the current version, or the version that the
 //!    object record identifies as `null`.
+//! 5. The current version is the newest one that is not withdrawn. Any other row above it is either
+//!    withdrawn, or was received and has yet to be linked.
 //!
 //! # Failure cases
 //! - *Two PUTs race.* Both store identical copies of the current version, and one of them swaps the
@@ -43,6 +45,7 @@
 //! - *An object with many versions is overwritten.* The write touches one version row and the
 //!   object record, regardless of the number of versions.
 
+mod absent;
 mod add;
 mod amend;
 mod cursor;

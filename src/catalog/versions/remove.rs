@@ -12,7 +12,7 @@ use crate::object_record::RecordUpdate;
 use crate::row_keys::{object_name, object_row, upload_row};
 use crate::rows::{
     ObjectRow, StoredObject, UploadKind, UploadRow, UploadState, VersionContents, VersionId,
-    VersionLocation, VersionName, VersionRow, VersionState, without_data,
+    VersionLocation, VersionName, VersionRow, VersionState, Withdrawal, without_data,
 };
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
@@ -54,10 +54,29 @@ pub struct DeletionRequest {
 }
 
 impl DeletionRequest {
-    fn check_allowed(&self, stored: &VersionContents, now: UnixMillis) -> Result<(), CatalogError> {
+    pub(super) fn check_allowed(
+        &self,
+        stored: &VersionContents,
+        now: UnixMillis,
+    ) -> Result<(), CatalogError> {
         let object = stored.object.as_ref();
         object.map_or(Ok(()), |object| object.lock.check_deletion(self.bypass, now))?;
         self.condition.evaluate_version(object, stored.written)
+    }
+}
+
+/// The order in which the versions of a key become current. The greatest one comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Precedence {
+    /// Whether the version is not withdrawn.
+    is_live: bool,
+    withdrawal: Option<Withdrawal>,
+    name: VersionName,
+}
+
+impl Precedence {
+    const fn of(name: VersionName, withdrawal: Option<Withdrawal>) -> Self {
+        Self { is_live: withdrawal.is_none(), withdrawal, name }
     }
 }
 
@@ -136,24 +155,27 @@ impl Catalog {
         let reported_version = Some(version).filter(|_| bucket.is_versioned());
         let absent =
             DeletionResult { version: reported_version, is_marker: false, served: read.served };
-        let version_state = read.row.as_ref().and_then(VersionState::of);
+        let record = read.row.as_ref();
+        let remove_absent =
+            || Box::pin(self.remove_absent(bucket, (key, version), record, deletion));
+        let version_state = record.and_then(VersionState::of);
         let named = version_state.and_then(|version_state| version_state.resolve(version));
         let (Some(current_record), Some(version_state), Some(name)) =
-            (read.row, version_state, named)
+            (record, version_state, named)
         else {
-            return Ok(absent);
+            return remove_absent().await.map(|()| absent);
         };
         if let Some((seen, rank)) = deletion.seen
             && !(name == seen && self.has_rank(bucket, key, (&version_state, name), rank).await?)
         {
             return Err(CatalogError::ConditionFailed);
         }
-        self.check_not_pending(bucket, &current_record, version)?;
+        self.check_not_pending(bucket, current_record, version)?;
         let is_in_record =
             name == version_state.name && version_state.location == VersionLocation::ObjectRecord;
         let record_write = is_in_record.then(|| current_record.version.first_order());
         let stored = if is_in_record {
-            let stored = VersionContents::of(&current_record, &version_state, Bytes::new());
+            let stored = VersionContents::of(current_record, &version_state, Bytes::new());
             deletion.check_allowed(&stored, self.time_for_locks()?)?;
             Some(stored)
         } else {
@@ -164,7 +186,7 @@ impl Catalog {
             // The gateway that deleted the version may have crashed before it updated the object
             // record.
             self.finish_current_deletion(bucket, key).await?;
-            return Ok(absent);
+            return remove_absent().await.map(|()| absent);
         };
         if let Some(object) = &stored.object
             && let Some(upload) = object.upload
@@ -174,8 +196,8 @@ impl Catalog {
             self.mark_upload_completed(bucket, key, upload, (object, stored.written)).await?;
         }
         let deleted = stored.object.as_ref();
-        let version = VersionChange { key, name, record: &current_record, deleted };
-        let tombstone = VersionTombstone { version, record_write, deletion };
+        let change = VersionChange { key, name, record: current_record, deleted };
+        let tombstone = VersionTombstone { version: change, record_write, deletion };
         self.write_version_tombstone(bucket, tombstone, started_at).await?;
         probe::crash_point("version deleted, object record not checked");
         match self.finish_current_deletion(bucket, key).await {
@@ -222,7 +244,7 @@ impl Catalog {
             VersionPosition::Current => is_current,
             VersionPosition::Noncurrent { .. } => !is_current,
             VersionPosition::LoneMarker => {
-                is_current && self.newest_row(bucket, key, version_state).await?.is_none()
+                is_current && self.next_current(bucket, key, version_state).await?.is_none()
             }
         })
     }
@@ -312,7 +334,7 @@ impl Catalog {
         }
     }
 
-    /// Promotes the newest remaining version if the current version has been deleted.
+    /// Promotes the newest remaining version if the current version has been deleted or withdrawn.
     pub(crate) async fn finish_current_deletion(
         &self,
         bucket: &BucketRecord,
@@ -340,10 +362,7 @@ impl Catalog {
             return Ok(());
         };
         let row = version_row(bucket, key, version_state.name);
-        let current = self
-            .read::<VersionRow>(&row, ReplicationParams::of(bucket), ReadDetail::Record)
-            .await?
-            .row;
+        let current = self.read_row_of_version(bucket, &row).await?;
         let seen = current_record.version.first_order();
         let is_deleted = match (version_state.location, &current) {
             (VersionLocation::OwnRow, current) => {
@@ -354,16 +373,26 @@ impl Catalog {
             }
             (VersionLocation::ObjectRecord, None) => false,
         };
-        if !is_deleted {
+        let withdrawal = current.as_ref().and_then(VersionRow::withdrawal);
+        let is_withdrawn =
+            withdrawal.is_some() && version_state.location == VersionLocation::OwnRow;
+        if !is_deleted && !is_withdrawn {
             return Ok(());
         }
-        let next = self.newest_row(bucket, key, &version_state).await?;
-        let new = next.map_or_else(RecordUpdate::default, |(name, stored)| RecordUpdate {
-            object: stored.object.as_ref().map(without_data),
-            written: Some(stored.written),
-            version_state: Some(version_state.reverted_to(name, &stored)),
-            ..RecordUpdate::default()
-        });
+        let rank = Precedence::of(version_state.name, withdrawal);
+        let retained_null = version_state.null().filter(|_| !is_deleted);
+        let noncurrent_null = retained_null.or(version_state.noncurrent_null);
+        let before = VersionState { noncurrent_null, ..version_state };
+        let new = match self.next_current(bucket, key, &version_state).await? {
+            Some((next, stored)) if is_deleted || next > rank => RecordUpdate {
+                object: stored.object.as_ref().map(without_data),
+                written: Some(stored.written),
+                version_state: Some(before.reverted_to(next.name, &stored)),
+                ..RecordUpdate::default()
+            },
+            None if is_deleted => RecordUpdate::default(),
+            _ => return Ok(()),
+        };
         // The version's row records the deletion. Later writes must get a greater sequencer.
         let sequencer = current.and_then(|row| row.outbox).map_or(0, |outbox| outbox.sequencer);
         let new = RecordUpdate { effect: Effect::RecordedElsewhere(sequencer), ..new };
@@ -379,24 +408,28 @@ impl Catalog {
         Ok(())
     }
 
-    /// Returns the newest version below the current one. A row above it was received but never
-    /// linked, so no other site learns of it from this one, and only its link may make it current.
-    async fn newest_row(
+    /// Returns the version that would follow the current one. It skips a row that was received but not
+    /// linked, because only the link tells the other sites about that row.
+    async fn next_current(
         &self,
         bucket: &BucketRecord,
         key: &Key,
         version_state: &VersionState,
-    ) -> Result<Option<(VersionName, VersionContents)>, CatalogError> {
+    ) -> Result<Option<(Precedence, VersionContents)>, CatalogError> {
         let object = object_name(&object_row(bucket, key));
         let mut rows = VersionCursor::of_key(&object, ReplicationParams::of(bucket));
+        let mut best: Option<(Precedence, VersionContents)> = None;
         while let Some((name, row)) = rows.next_of(&self.coordinator, &object.sort).await? {
-            let stored = row.stored.filter(|stored| {
-                version_state.is_valid_row(name, stored) && name < version_state.name
-            });
-            if let Some(stored) = stored {
-                return Ok(Some((name, stored)));
+            let rank = Precedence::of(name, row.withdrawal());
+            let is_linked =
+                name < version_state.name || (name > version_state.name && !rank.is_live);
+            let stored = row.stored.filter(|it| is_linked && version_state.is_valid_row(name, it));
+            let Some(stored) = stored else { continue };
+            if rank.is_live {
+                return Ok(Some((rank, stored)));
             }
+            best = best.filter(|(other, _)| *other > rank).or(Some((rank, stored)));
         }
-        Ok(None)
+        Ok(best)
     }
 }

@@ -137,8 +137,15 @@ impl Catalog {
         bucket: &BucketRecord,
         row: &RowKey,
     ) -> Result<Option<VersionContents>, CatalogError> {
-        let read =
-            self.read::<VersionRow>(row, ReplicationParams::of(bucket), ReadDetail::Record).await?;
-        Ok(read.row.and_then(|row| row.stored))
+        Ok(self.read_row_of_version(bucket, row).await?.and_then(|row| row.stored))
+    }
+
+    /// Reads the whole row of a version, which may be a tombstone.
+    pub(crate) async fn read_row_of_version(
+        &self,
+        bucket: &BucketRecord,
+        row: &RowKey,
+    ) -> Result<Option<VersionRow>, CatalogError> {
+        Ok(self.read(row, ReplicationParams::of(bucket), ReadDetail::Record).await?.row)
     }
 }

@@ -24,7 +24,12 @@ pub(super) fn add(histories: &mut Vec<History>, version: RemoteVersion, time: u6
     let past = (version.object.last_modified.0 / 1_000 <= time).then(|| version.clone());
     match histories.last_mut().filter(|it| it.current.object.key == version.object.key) {
         Some(history) => {
-            history.replaced.get_or_insert(version.version_id);
+            // In a backup, the versions that its source has deleted can precede the current one.
+            if version.is_latest {
+                (history.current, history.replaced) = (version, None);
+            } else {
+                history.replaced.get_or_insert(version.version_id);
+            }
             history.past = history.past.take().or(past);
         }
         None => histories.push(History { current: version, replaced: None, past }),

@@ -4,11 +4,11 @@ use quorate_catalog::{MasterKeyRef, NewEncryption, NewObject};
 use quorate_registry::settings::{
     DefaultEncryption, DefaultKey, ReplicationRule, SubscriptionRules,
 };
-use quorate_registry::{EntryKey, KeyName, OnConflict};
+use quorate_registry::{EntryKey, KeyName, OnConflict, Versioning};
 
 use crate::strong::harness::key;
 
-use super::sites::{Sites, with_buckets};
+use super::sites::{Link, Sites, texts, with_buckets};
 
 fn rules() -> SubscriptionRules {
     SubscriptionRules::Replication(vec![ReplicationRule { enabled: true, ..<_>::default() }])
@@ -37,6 +37,33 @@ fn restored_rule_does_not_overwrite_the_backup() {
         sites.sleep(3).await;
 
         assert_eq!(sites.at(1).text("k").await.as_deref(), Some("original"));
+    });
+}
+
+#[test]
+fn withdrawal_overtakes_its_version_and_reaches_the_sites_of_the_backup() {
+    with_buckets(42, 3, |sites| async move {
+        sites.set_versioning(&[0, 1, 2], Versioning::Enabled).await;
+        sites.subscribe(0, vec![1], rules()).await;
+        sites.subscribe(1, vec![2], SubscriptionRules::Site).await;
+        sites.at(0).put("k", "good").await.unwrap();
+        let bad = sites.at(0).put("k", "bad").await.unwrap();
+        sites.sleep(3).await;
+        sites.set_link((0, 1), Link::Holding);
+        let late = sites.at(0).put("k", "late").await.unwrap();
+        sites.sleep(1).await;
+
+        for version in [bad, late] {
+            sites.at(0).delete("k", Some(version)).await.unwrap();
+        }
+        sites.heal().await;
+        sites.release().await.unwrap();
+        sites.sleep(3).await;
+
+        for site in [1, 2] {
+            assert_eq!(sites.at(site).text("k").await.as_deref(), Some("good"), "at {site}");
+            assert_eq!(texts(&sites.at(site).snapshot().await), ["late", "bad", "good"]);
+        }
     });
 }
 

@@ -6,7 +6,7 @@ use quorate_catalog::{
     CatalogError, DeletionRequest, ListUploads, NewEncryption, NewObject, VersionId,
 };
 use quorate_registry::Versioning;
-use quorate_registry::settings::{Placement, SiteAccess, SubscriptionRules};
+use quorate_registry::settings::{Placement, ReplicationRule, SiteAccess, SubscriptionRules};
 use quorate_simulation::coverage::ArmedCrash;
 use quorate_store::Family;
 
@@ -238,7 +238,10 @@ fn data_of_old_replicas_survives_garbage_collection() {
 
 #[test]
 fn data_of_an_unlinked_replica_survives_garbage_collection() {
-    with_sites(12, 2, |sites| async move {
+    with_buckets(12, 2, |sites| async move {
+        // A site would link the replica by itself.
+        let rule = ReplicationRule { enabled: true, ..<_>::default() };
+        sites.subscribe(0, vec![1], SubscriptionRules::Replication(vec![rule])).await;
         sites.set_versioning(&[0, 1], Versioning::Enabled).await;
         put_and_hold(&sites, &padded("data", 2000)).await;
         let point = "replica stored, not linked";
@@ -249,6 +252,27 @@ fn data_of_an_unlinked_replica_survives_garbage_collection() {
         sites.heal().await;
 
         assert_eq!(texts(&sites.assert_converged(2).await), ["data"]);
+    });
+}
+
+#[test]
+fn half_received_version_reaches_a_third_site_without_its_sender() {
+    with_sites(14, 3, |sites| async move {
+        sites.set_versioning(&[0, 1, 2], Versioning::Enabled).await;
+        sites.set_links(Link::Down);
+        sites.set_link((1, 2), Link::Up);
+        put_and_hold(&sites, "data").await;
+        let point = "replica stored, not linked";
+        sites.cluster().coverage().arm(ArmedCrash { node: id(3), point });
+        assert_eq!(sites.release().await, None);
+
+        sites.cluster().start(id(3));
+        sites.sleep(30).await;
+
+        for site in [1, 2] {
+            let text = sites.at(site).text("k").await;
+            assert_eq!(text.as_deref(), Some("data"), "the version stayed at one site");
+        }
     });
 }
 

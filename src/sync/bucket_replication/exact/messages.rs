@@ -124,5 +124,8 @@ pub(super) struct Response {
     /// The key-value mode of the receiving bucket, unless its cluster cannot receive entries.
     #[serde(default)]
     pub(super) kv: Option<KvMode>,
+    /// Whether the receiving cluster understands withdrawals and blind deletions.
+    #[serde(default)]
+    pub(super) can_withdraw: bool,
     pub(super) reply: Reply,
 }

@@ -105,6 +105,7 @@ pub struct PeerInfo {
 struct Session {
     info: PeerInfo,
     kv: Option<KvMode>,
+    can_withdraw: bool,
     ticket: HybridTime,
     received_at: Monotonic,
 }
@@ -135,6 +136,11 @@ impl ExactPeer {
     /// Returns [`ExactError::Unsupported`] if the endpoint supports only plain S3.
     pub async fn probe(&self, catalog: &Catalog) -> Result<PeerInfo, ExactError> {
         Ok(self.session(catalog).await?.info)
+    }
+
+    /// Returns whether the latest response came from a cluster that understands withdrawals.
+    pub(super) fn can_withdraw(&self) -> bool {
+        self.session.lock().as_ref().is_some_and(|session| session.can_withdraw)
     }
 
     /// Returns a recent ticket, after checking that the remote bucket can mirror `bucket`.
@@ -193,6 +199,7 @@ impl ExactPeer {
         *self.session.lock() = Some(Session {
             info: PeerInfo { is_versioned: response.is_versioned },
             kv: response.kv,
+            can_withdraw: response.can_withdraw,
             ticket: response.ticket,
             received_at: catalog.coordinator().context().clock.monotonic(),
         });

@@ -90,8 +90,15 @@ pub async fn receive_with_entries(
     };
     result.iter().for_each(|result| RECEIVED.with_label_values(&[*result]).inc());
     let ticket = catalog.coordinator().context().now();
+    let can_withdraw = catalog.supports_withdrawals();
     let kv = catalog.kv().supports_replication().then_some(bucket.settings.kv);
-    match encode_response(&Response { ticket, kv, is_versioned: bucket.is_versioned(), reply }) {
+    match encode_response(&Response {
+        ticket,
+        kv,
+        can_withdraw,
+        is_versioned: bucket.is_versioned(),
+        reply,
+    }) {
         Ok(body) => ExactResponse { status, body },
         Err(_) => ExactResponse { status: StatusCode::INTERNAL_SERVER_ERROR, body: Bytes::new() },
     }

@@ -11,6 +11,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use quorate_base::causality::HybridTime;
 use quorate_base::types::UploadId;
 use quorate_catalog::{Catalog, DeliveryRequest, OutgoingReplica, ReplicaOutcome};
+use quorate_registry::settings::Purpose;
 
 use super::messages::{DataLocation, Reply, Request};
 use super::peer::{ExactError, ExactPeer};
@@ -45,10 +46,26 @@ pub async fn send_change(
 ) -> Result<Sent, ExactError> {
     let sender = Sender { catalog, peer, request };
     let (ticket, Some(replica)) = sender.read().await? else { return Ok(Sent::Delivered) };
+    let is_withdrawal = request.withdrawn_version().is_some();
+    if !peer.can_withdraw() {
+        // An older site would assume that the sender had checked the version's locks.
+        let ignores_locks = replica.change.is_blind_deletion()
+            && request.bucket.lock.is_some()
+            && request.subscription.purpose() == Purpose::Site;
+        if ignores_locks || replica.change.needs_withdrawals() {
+            let reason = "the destination's release cannot follow the deletion of this version; \
+                          upgrade the destination";
+            return Err(ExactError::Retry(reason.to_owned()));
+        }
+        if is_withdrawal {
+            return Ok(Sent::Delivered);
+        }
+    }
     let length = replica.change.data_length();
     let is_eager = length <= EAGER_BYTES_MAX.min(peer.chunk_bytes)
         && !request.change.summary.kind.is_metadata_change()
         && !replica.change.is_deletion()
+        && !is_withdrawal
         && request.change.summary.relayed_from().is_none();
     let mut outcome = match is_eager {
         true => ReplicaOutcome::NeedsData,

@@ -179,9 +179,42 @@ pub(super) struct PlainDelivery<'a> {
 impl PlainDelivery<'_> {
     /// Applies the change at the destination.
     pub(super) async fn run(&self) -> Result<(), PlainError> {
+        if self.request.withdrawn_version().is_some() {
+            return self.hide_withdrawn().boxed().await;
+        }
         match is_irregular_key(self.request.key.as_str()) {
             true => self.run_irregular().boxed().await,
             false => self.run_rounds().await,
+        }
+    }
+
+    /// Hides the replica of a withdrawn version if an older delete marker is current again. An object
+    /// that is current again has its own delivery.
+    async fn hide_withdrawn(&self) -> Result<(), PlainError> {
+        let DeliveryRequest { bucket, key, change, version_row, .. } = self.request;
+        let marker = match self.catalog.head_object(bucket, key, None).boxed().await {
+            Err(CatalogError::DeleteMarker { version, .. }) => version,
+            found => return Ok(existing(found).map(drop)?),
+        };
+        if matches!(marker, VersionId::Named(name) if Some(name) > version_row)
+            || !self.rule(&Tags::default()).is_some_and(|rule| rule.delete_markers)
+        {
+            return Ok(());
+        }
+        let remote = self.read_remote().await?;
+        let replica =
+            remote.head().and_then(Origin::of).and_then(|it| it.version.parse::<VersionId>().ok());
+        if replica.is_none() || replica != change.summary.version {
+            return Ok(());
+        }
+        self.client.delete_object(key.as_str(), None).await?;
+        // Another node may have delivered a later version before this deletion arrived.
+        match self.open(None).await? {
+            Some(later) => {
+                let (id, versions) = (self.request.subscription.id, [later.head.version]);
+                Ok(self.catalog.queue_existing(bucket, key, id, &versions).boxed().await?)
+            }
+            None => Ok(()),
         }
     }
 

@@ -1,0 +1,171 @@
+//! The withdrawal of a version. A backup retains a version that its source has deleted, but that
+//! version must not hide the source's current version, which would expire as a noncurrent one.
+//!
+//! # Invariants
+//! 1. A withdrawal deletes nothing, and marks no object that the destination wrote itself.
+//! 2. A key that has no version left at the source keeps its current version at the backup.
+//! 3. A mark is removed only by a lock that voided its deletion, or by a repair that read the version
+//!    after the mark was set.
+
+use std::sync::Arc;
+
+use crate::change_recorder::{ReplicaEffect, VersionNote};
+use crate::delivery_request::DeliveryRequest;
+use crate::error::CatalogError;
+use crate::rows::{ObjectRow, VersionId, VersionName, VersionRow, VersionState, Withdrawal};
+use crate::service::Catalog;
+use crate::versions::{VersionUpdate, version_row};
+use quorate_base::causality::HybridTime;
+use quorate_base::types::Key;
+use quorate_cluster::membership::facts::VERIFIED_COPY_REVISION;
+use quorate_cluster::tables::ReadDetail;
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{EventKind, Purpose, ReplicationRule};
+
+use super::change::{ReplicaChange, ReplicaOutcome, SourceState};
+use super::merge::Incoming;
+use super::outgoing::{VersionRows, deleted_in};
+use super::receiver::{ReplicaReceiver, Step};
+use super::versioned::holds_version;
+
+/// The current version of a key from which another version was deleted.
+pub(crate) struct Survivor {
+    /// The version, if it is an object that the replication rules select.
+    pub(crate) selected: Option<VersionId>,
+    /// Whether the deleted version may have hidden this one.
+    pub(crate) was_hidden: bool,
+}
+
+impl VersionRows {
+    /// Returns the mark of the version, unless the version is current.
+    pub(super) fn noncurrent_withdrawal(&self) -> Option<Withdrawal> {
+        let (current, (name, _)) = (VersionState::of(self.record.as_ref()?)?, self.found.as_ref()?);
+        self.row.as_ref()?.withdrawal().filter(|_| current.name != *name)
+    }
+
+    /// Returns the mark that a subscriber receives. A site has the same versions and derives the same
+    /// current one, but a backup may have more.
+    pub(super) fn withdrawal_for(&self, purpose: Purpose) -> Option<Withdrawal> {
+        match purpose {
+            Purpose::Site => self.row.as_ref()?.withdrawal(),
+            _ => self.noncurrent_withdrawal(),
+        }
+    }
+}
+
+impl Catalog {
+    /// Returns whether all members understand withdrawals and blind deletions.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn supports_withdrawals(&self) -> bool {
+        matches!(self.coordinator.member_below(VERIFIED_COPY_REVISION), Ok(None))
+    }
+
+    /// Returns the version that is current after the version `deleted` was deleted, if any is left.
+    pub(crate) async fn read_survivor(
+        &self,
+        bucket: &BucketRecord,
+        (key, deleted): (&Key, VersionName),
+        rules: &[ReplicationRule],
+    ) -> Result<Option<Survivor>, CatalogError> {
+        let record = self.read_object_row(bucket, key).await?.row;
+        let Some(state) = record.as_ref().and_then(VersionState::of) else { return Ok(None) };
+        let rows = self.read_version_rows(bucket, (key, state.id()), ReadDetail::Record).await?;
+        let object = rows.found.and_then(|(_, contents)| contents.object);
+        let rule = object
+            .and_then(|it| ReplicationRule::applicable(rules, key.as_str(), &it.settings.tags));
+        Ok(Some(Survivor {
+            selected: rule.map(|_| state.id()),
+            was_hidden: state.name < deleted
+                || rows.row.is_some_and(|it| it.withdrawal().is_some()),
+        }))
+    }
+
+    /// Completes the deletion or the withdrawal of a version, unless there is nothing to send.
+    pub(super) async fn read_version_deletion(
+        &self,
+        request: DeliveryRequest<'_>,
+        mut change: ReplicaChange,
+    ) -> Result<Option<ReplicaChange>, CatalogError> {
+        let DeliveryRequest { bucket, key, subscription, .. } = request;
+        let row = self.read_row_of_version(bucket, &version_row(bucket, key, change.name)).await?;
+        let Some(row) = row.filter(|row| row.stored.is_none()) else { return Ok(None) };
+        change.stamps = deleted_in(&row).unwrap_or_default();
+        let Some(name) = request.withdrawn_version() else { return Ok(Some(change)) };
+        let survivor = self.read_survivor(bucket, (key, name), subscription.replication_rules());
+        // Expiry is not replicated, so it must not demote the newest version that the backup has.
+        let survivor = Box::pin(survivor)
+            .await?
+            .filter(|it| !change.stamps.is_expiry || it.selected.is_some());
+        let state = survivor.map(|it| SourceState::Withdrawn { hides_current: it.was_hidden });
+        Ok(state.map(|state| ReplicaChange { state, ..change }))
+    }
+}
+
+impl Incoming {
+    /// Returns the mark that the version's row must have. The sender read its state after `ticket`.
+    pub(super) fn merged_withdrawal(
+        &self,
+        row: Option<&VersionRow>,
+        ticket: HybridTime,
+    ) -> Option<Withdrawal> {
+        let (object, received) = (row.and_then(VersionRow::object), self.change.withdrawal);
+        let survived = object.and_then(|it| it.stamps.as_ref()?.survived);
+        let survived =
+            survived.into_iter().chain(self.change.stamps.survived).map(|it| it.time).max();
+        let is_repair = self.overrides && received.is_none();
+        let local = row.and_then(VersionRow::withdrawal);
+        let local = local.filter(|it| !is_repair || it.received >= Some(ticket));
+        local
+            .max(received)
+            .filter(|it| survived < Some(it.deleted) && object.is_none_or(|it| it.is_replica()))
+    }
+}
+
+impl ReplicaReceiver<'_> {
+    /// Marks a version as withdrawn, even if it has yet to arrive.
+    pub(super) async fn withdraw(
+        &self,
+        incoming: &Incoming,
+        ticket: HybridTime,
+    ) -> Result<ReplicaOutcome, CatalogError> {
+        let ReplicaChange { key, name, stamps, .. } = &incoming.change;
+        let record = self.catalog.read_object_row(self.bucket, key).await?.row;
+        // Such a version was written here, or has no older version to hide.
+        if holds_version(record.as_ref(), *name) {
+            return Ok(ReplicaOutcome::Ignored);
+        }
+        let received = (!stamps.is_expiry).then(|| self.catalog.coordinator.context().now());
+        let mut marked = incoming.clone();
+        marked.change.withdrawal = Some(Withdrawal { deleted: stamps.data.time, received });
+        let outcome = Box::pin(self.merge_mark(&Arc::new(marked), record.as_ref(), ticket)).await?;
+        Box::pin(self.catalog.finish_current_deletion(self.bucket, key)).await?;
+        Ok(outcome)
+    }
+
+    /// Stores the result of [`Incoming::merged_withdrawal`], and queues it for the bucket's sites.
+    pub(super) async fn merge_mark(
+        &self,
+        incoming: &Arc<Incoming>,
+        record: Option<&ObjectRow>,
+        ticket: HybridTime,
+    ) -> Result<ReplicaOutcome, CatalogError> {
+        let shared = Arc::clone(incoming);
+        let step = move |row: Option<&VersionRow>| {
+            let merged = shared.merged_withdrawal(row, ticket);
+            if merged == row.and_then(VersionRow::withdrawal) {
+                return Ok(Step::Skip(ReplicaOutcome::Ignored));
+            }
+            let stored = row.and_then(|row| row.stored.clone());
+            let effect = ReplicaEffect {
+                kind: stored.is_some().then_some(EventKind::Existing),
+                version: Some(shared.change.id()),
+                deleted: row.and_then(deleted_in),
+                note: Some(VersionNote::Withdrawal(merged)),
+                ..ReplicaEffect::default()
+            };
+            Ok(Step::Write((VersionUpdate { source: VersionRow::source_of(row), stored }, effect)))
+        };
+        self.update_row_of(incoming, (incoming.change.name, record), ticket, step).await
+    }
+}

@@ -1,0 +1,32 @@
+"""The backup and the restore of a key whose newest versions were deleted."""
+
+from collections.abc import Callable
+from typing import Any
+
+from replicas import ENABLED, add_target, catch_up, new_bucket, replicate, rule, verify
+
+
+def test_a_restore_returns_the_version_that_was_current_at_the_source(new_cluster: Callable[..., Any]) -> None:
+    cluster = new_cluster(1)
+    node = cluster.nodes[0]
+    s3 = node.s3()
+    source, backup, restored = (new_bucket(s3, versioned=True) for _ in range(3))
+
+    def copy(origin: str, destination: str) -> None:
+        arn = add_target(node, node.endpoint, destination, cluster.key)
+        replicate(s3, origin, rule(arn, ExistingObjectReplication=ENABLED))
+        catch_up(node, origin)
+
+    good, bad, worse = (s3.put_object(Bucket=source, Key="k", Body=it)["VersionId"] for it in (b"good", b"1", b"2"))
+    copy(source, backup)
+    for version in (bad, worse):
+        s3.delete_object(Bucket=source, Key="k", VersionId=version)
+    catch_up(node, source)
+    copy(backup, restored)
+
+    for bucket in (backup, restored):
+        assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"good"
+        pages = s3.get_paginator("list_object_versions").paginate(Bucket=bucket, PaginationConfig={"PageSize": 1})
+        listed = [(it["VersionId"], it["IsLatest"]) for page in pages for it in page["Versions"]]
+        assert listed == [(worse, False), (bad, False), (good, True)]
+    assert verify(node, backup) == (0, {})
