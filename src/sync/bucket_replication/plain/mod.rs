@@ -202,6 +202,9 @@ impl PlainDelivery<'_> {
             return Ok(());
         }
         let remote = self.read_remote().await?;
+        if matches!(remote, Remote::Absent) {
+            return confirm_absence(self.client, key.as_str(), None).await;
+        }
         let replica =
             remote.head().and_then(Origin::of).and_then(|it| it.version.parse::<VersionId>().ok());
         if replica.is_none() || replica != change.summary.version {
