@@ -268,6 +268,9 @@ impl Registry {
 #[async_trait]
 impl LossRecorder for Registry {
     async fn record_discarded(&self, row: &RowKey) -> Result<(), ReplicationError> {
+        if row.table.is_index() && self.unready().is_some() {
+            return Err(ReplicationError::Busy("the buckets are not known yet".to_owned()));
+        }
         let bucket = bucket_of(&row.routing).and_then(|id| self.bucket_by_id(id));
         let Some(bucket) = bucket else { return Ok(()) };
         // Only a sloppy write is acknowledged before a majority of the replicas has it.

@@ -127,6 +127,7 @@ pub struct PossibleLoss {
 
 /// The response to `GET /v1/losses` and `POST /v1/losses/acknowledge`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename = "LossReport")]
 pub struct Losses {
     /// The confirmed losses.
     #[serde(flatten)]

@@ -111,6 +111,7 @@ impl Hints {
             let is_exhausted = self.corrupt.lock().is_exhausted(&key);
             let covered = match self.coordinator.is_live(hint_key.target) {
                 true => self.covered_by_target(hint_key.clone(), hint).await?,
+                false if self.is_member(hint_key.target) => continue,
                 false => None,
             };
             let is_deleted = match covered {

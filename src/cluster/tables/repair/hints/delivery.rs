@@ -256,7 +256,7 @@ impl Hints {
     }
 
     /// Returns whether `node` is a member that is not marked out, so that its hints wait for it.
-    fn is_member(&self, node: NodeId) -> bool {
+    pub(super) fn is_member(&self, node: NodeId) -> bool {
         let layout = self.coordinator.layout();
         layout.is_ok_and(|layout| layout.member(node).is_some() && !layout.course().is_out(node))
     }
