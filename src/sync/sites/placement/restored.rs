@@ -73,7 +73,7 @@ impl Placements {
     #[doc(hidden)]
     pub async fn withholds(&self, request: DeliveryRequest<'_>) -> Result<bool, DeliveryError> {
         let DeliveryRequest { bucket, subscription, change, .. } = request;
-        if change.summary.kind.is_deletion() {
+        if change.summary.kind.is_deletion() || request.withdrawn_version().is_some() {
             self.check_deletion(bucket, subscription)?;
         }
         match self.stale_for(bucket, subscription).await? {
