@@ -122,7 +122,7 @@ impl Producer {
 
     fn start_or_resume(&self, message: &EventMessage) -> Publish {
         let mut unfinished = self.unfinished.lock();
-        if unfinished.len() >= UNFINISHED_MAX {
+        if unfinished.len() >= UNFINISHED_MAX && !unfinished.contains_key(&message.id) {
             unfinished.pop_first();
         }
         let start = || Arc::clone(&self.session).publish(message.clone()).boxed().shared();

@@ -20,6 +20,8 @@ pub(super) struct KnownStream {
     catalog: Catalog,
     target: String,
     subject: String,
+    /// The lock of the one task that writes the record.
+    writer: tokio::sync::Mutex<()>,
 }
 
 impl KnownStream {
@@ -28,6 +30,7 @@ impl KnownStream {
             catalog: catalog.clone(),
             target: target.name.clone(),
             subject: target.url.resource(),
+            writer: tokio::sync::Mutex::default(),
         }
     }
 
@@ -39,10 +42,11 @@ impl KnownStream {
         }
     }
 
-    /// Records that the target has a stream. After a failure, the next connection tries again.
+    /// Records that the target has a stream. After a failure, the next message tries again.
     pub(super) async fn record(&self) {
-        let older = self.catalog.coordinator().member_below(facts::VERIFIED_COPY_REVISION);
-        if self.exists() || !matches!(older, Ok(None)) {
+        let Ok(_writer) = self.writer.try_lock() else { return };
+        let older = || self.catalog.coordinator().member_below(facts::VERIFIED_COPY_REVISION);
+        if self.exists() || !matches!(older(), Ok(None)) {
             return;
         }
         let registry = self.catalog.registry();

@@ -158,9 +158,8 @@ impl Producer {
 
     /// Interprets the response of a stream, and remembers that there is one.
     async fn conclude(&self, response: Value) -> Result<(), PublishError> {
-        if let Some(known) = &self.known
-            && !self.has_met_stream.swap(true, Ordering::Relaxed)
-        {
+        if let Some(known) = &self.known {
+            self.has_met_stream.store(true, Ordering::Relaxed);
             known.record().await;
         }
         if response["error"].is_null() && response["seq"].is_u64() {
