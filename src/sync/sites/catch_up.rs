@@ -6,7 +6,7 @@
 //!
 //! # Failure handling
 //! - *A site responds but cannot serve its registry, or this site cannot apply an entry.* The
-//!   promotion proceeds after some attempts, because a failover must remain possible. The other site
+//!   promotion reports that and proceeds, because a failover must remain possible. The other site
 //!   then acts like one that was unreachable (see [`fork`](super::fork)).
 //! - *A site runs a release without these routes.* The promotion is refused if that site has
 //!   synchronized more recently.
@@ -98,7 +98,10 @@ impl Sites {
         for (key, wanted) in newer {
             match Box::pin(self.store_missed(&own, &key, wanted)).await {
                 Ok(()) => log::info!(%key, "copied a missed change before a forced promotion"),
-                Err(error) => log::warn!(%key, %error, "failed to copy a missed change"),
+                Err(error) => {
+                    let lost = format!("the newer value of {key} could not be copied: {error}");
+                    self.record_lost(&[lost], None).await?;
+                }
             }
         }
         Ok(())
@@ -118,10 +121,12 @@ impl Sites {
                 Err(error) => error,
             };
             let mark = self.call_mark(own, site, None).await;
-            let is_restored = mark.ok().flatten().is_some_and(|it| it.is_restored);
-            if is_restored || self.clock().monotonic() >= deadline {
-                log::warn!(site = site.name, %error, "skipped a site's registry in a promotion");
+            if mark.ok().flatten().is_some_and(|it| it.is_restored) {
                 return Ok(());
+            }
+            if self.clock().monotonic() >= deadline {
+                let lost = format!("any newer entries of site {} were skipped: {error}", site.name);
+                return self.record_lost(&[lost], None).await;
             }
             self.clock().sleep(RETRY_PAUSE).await;
         }

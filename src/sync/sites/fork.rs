@@ -155,7 +155,11 @@ impl Sites {
     }
 
     /// Adds to the report of lost changes. With `term`, it completes the report for that term.
-    async fn record_lost(&self, lost: &[String], term: Option<u64>) -> Result<(), SiteError> {
+    pub(super) async fn record_lost(
+        &self,
+        lost: &[String],
+        term: Option<u64>,
+    ) -> Result<(), SiteError> {
         for change in lost {
             log::warn!(change, "discarded a change because of a forced promotion");
         }
