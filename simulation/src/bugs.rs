@@ -201,6 +201,26 @@ pub const NAMED: &[Bug] = &[
         "the backup is gone",
     ),
     test(
+        ("copy-dropped-unread", "A copy is deleted before the home has read its own data."),
+        ("site_data", "move_deletes_nothing_that_the_new_home_has_not_read"),
+        "a version is lost",
+    ),
+    test(
+        ("copy-dropped-uncompared", "A copy is deleted although the home lacks its versions."),
+        ("site_data", "copy_stays_until_the_home_has_its_versions"),
+        "the only copy is deleted",
+    ),
+    test(
+        ("site-removed-unchecked", "A site is removed although a home needs its data."),
+        ("site_data", "site_is_not_removed_while_the_home_needs_its_data"),
+        "the copy is dropped",
+    ),
+    test(
+        ("healing-trusts-client", "A client heals a locked version with any data."),
+        ("site_data", "client_cannot_change_a_locked_version_by_healing_it"),
+        "a locked version has other data",
+    ),
+    test(
         ("caught-up-ignores-sites", "The status of a target covers only the local site."),
         ("site_merge", "backup_has_not_caught_up_while_a_writing_site_is_silent"),
         "a false claim to have caught up",

@@ -20,6 +20,7 @@ use super::erasure::{FragmentSource, deliver_erasure_coded, read_ahead_chunks};
 use super::error::BlobError;
 use super::extent::{CHUNK_BYTES, ExtentRef};
 use super::hedging::HedgePolicy;
+use super::probe::RoutedExtent;
 use super::read_ahead::{ChunkSender, ReadAhead, download_channel};
 use super::read_cache::{DirectRead, ReadCache};
 use super::registrar::ExtentRegistrar;
@@ -114,6 +115,19 @@ impl BlobReader {
         let is_popular = self.cache.count_request(&[extent], &range);
         let extents = VecDeque::from([PlacedExtent { extent, routing }]);
         self.cache.download(extents, range, is_popular, self.direct_read(n))
+    }
+
+    /// Streams `range` of a body without the read cache, which may hold chunks that no disk has.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn read_uncached(
+        &self,
+        extents: Vec<RoutedExtent>,
+        n: usize,
+        range: Range<u64>,
+    ) -> BoxStream<'static, Result<Bytes, BlobError>> {
+        let place = |it: RoutedExtent| PlacedExtent { extent: it.extent, routing: it.routing };
+        self.read_ahead(extents.into_iter().map(place).collect(), n, range)
     }
 
     fn direct_read(&self, n: usize) -> DirectRead {

@@ -41,6 +41,7 @@ mod key_generation;
 mod key_messages;
 mod kms_attributes;
 mod kms_keys;
+mod known_damage;
 mod locks;
 mod lost_write_reporter;
 mod lost_writes;
@@ -96,6 +97,7 @@ pub use key_generation::{KeyGeneration, KeySource};
 pub use key_messages::Dependents;
 pub use kms_attributes::KmsAttributes;
 pub use kms_keys::KeyManagementService;
+pub use known_damage::KnownDamage;
 pub use locks::{Bypass, LegalHold, ObjectLock};
 pub use lost_writes::LostWrite;
 pub use object_record::PutReceipt;
@@ -143,8 +145,9 @@ pub use write_context::{Requester, WriteContext};
 pub use write_hook::CatalogWriteHook;
 
 pub use exact_replication::{
-    DigestPage, DigestQuery, DigestScope, INSPECTED_VERSIONS_MAX, Leaves, OutgoingReplica,
-    ReplicaChange, ReplicaData, ReplicaError, ReplicaOutcome, StagedReplica, VersionCoordinate,
+    CheckDepth, DamagedBody, DataCursor, DataPage, DataQuery, DigestPage, DigestQuery, DigestScope,
+    FETCHED_BYTES, INSPECTED_VERSIONS_MAX, Leaves, OutgoingReplica, ReadCheck, ReplicaChange,
+    ReplicaData, ReplicaError, ReplicaOutcome, ReplicaReceiver, StagedReplica, VersionCoordinate,
     VersionDigest, VersionStatus, is_staging_upload,
 };
 pub use key_generation::vault_key_version;

@@ -24,6 +24,7 @@ use super::error::CatalogError;
 use super::jobs::{Assignment, JobIndex};
 use super::key_generation::KeyFences;
 use super::kms_keys::{KeyManagementService, KmsClient, KmsKeyCache};
+use super::known_damage::KnownDamage;
 use super::lost_writes::LostWrites;
 use super::origin::Origin;
 use super::outbox_state::OutboxState;
@@ -69,6 +70,7 @@ pub struct Catalog {
     pub(super) backlog: Arc<ReencodeBacklog>,
     pub(super) jobs: Arc<JobIndex>,
     pub(super) assignment: Arc<parking_lot::Mutex<Option<Arc<Assignment>>>>,
+    pub(super) known_damage: Arc<parking_lot::Mutex<KnownDamage>>,
     pub(super) packing: Arc<PackState>,
     pub(super) usage_cache: Arc<UsageCache>,
     pub(super) quotas: Arc<QuotaLedgers>,

@@ -83,6 +83,7 @@ impl Catalog {
             jobs: Arc::clone(&write_hook.jobs),
             usage_cache: Arc::default(),
             assignment: Arc::default(),
+            known_damage: Arc::default(),
             quotas: Arc::default(),
             kms_keys: Arc::default(),
             key_fences: Arc::clone(&write_hook.key_fences),

@@ -11,8 +11,8 @@ use quorate_admin::admin_api::{Body, Endpoint, endpoints};
 use quorate_node::config::parse_duration;
 use quorate_registry::settings::PlacementMode;
 use quorate_sync::sites::{
-    BucketPlacement, CopyState, FailoverRequest, SetPlacementRequest, SwitchReport, SwitchRequest,
-    VerifyCopiesRequest,
+    BucketPlacement, CopiesReport, CopyState, FailoverRequest, SetPlacementRequest, SwitchReport,
+    SwitchRequest, VerifyCopiesRequest,
 };
 
 use super::OutputFormat;
@@ -67,14 +67,18 @@ pub(super) enum PlacementCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Compare the copies of buckets with their homes (exit code 3 if they differ)
+    /// Compare the copies of buckets with their homes (exit code 3 if they differ, 1 if a copy cannot
+    /// be compared)
     Verify {
-        /// Buckets to compare [default: all buckets with a complete copy]
+        /// Buckets to compare [default: all buckets with a copy]
         #[arg(value_name = "BUCKET")]
         buckets: Vec<String>,
-        /// Send each site the versions that it lacks or stores differently
+        /// Send each site the versions that it lacks, stores differently or cannot read
         #[arg(long)]
         repair: bool,
+        /// Read all data on both sides against its checksums, working at most half of the time
+        #[arg(long)]
+        deep: bool,
     },
     /// List the writes of a failed site that lost to writes after the failover
     Conflicts {
@@ -262,8 +266,8 @@ pub(super) async fn run(
             let exit = if force { Exit::Ok } else { Exit::Failed };
             Ok(Report::formatted(output, &report, render::failover)?.exit(exit))
         }
-        PlacementCommand::Verify { buckets, repair } => {
-            verify(admin, buckets, VerifyCopiesRequest { repair }, output).await
+        PlacementCommand::Verify { buckets, repair, deep } => {
+            verify(admin, buckets, VerifyCopiesRequest { repair, deep }, output).await
         }
         PlacementCommand::Conflicts { force: true, .. } => {
             let report = admin.call(endpoints::DELETE_CONFLICTS, [], &()).await?;
@@ -288,24 +292,30 @@ async fn verify(
     output: OutputFormat,
 ) -> anyhow::Result<Report> {
     if buckets.is_empty() {
-        let is_ready =
-            |it: &BucketPlacement| it.copies.iter().any(|it| it.state == CopyState::Ready);
-        buckets = list(admin).await?.into_iter().filter(is_ready).map(|it| it.bucket).collect();
+        let has_copy = |it: &BucketPlacement| !it.copies.is_empty();
+        buckets = list(admin).await?.into_iter().filter(has_copy).map(|it| it.bucket).collect();
     }
-    let mut reports = Vec::new();
-    for bucket in &buckets {
+    let (mut reports, is_single) = (Vec::new(), buckets.len() == 1);
+    for bucket in buckets {
         let mut shown = String::new();
-        loop {
-            let report = admin.call(endpoints::VERIFY_COPIES, [bucket], &request).await;
-            let report = report.with_context(|| format!("cannot verify bucket '{bucket}'"))?;
-            if report.finished {
-                reports.push(report);
-                break;
+        reports.push(loop {
+            match admin.call(endpoints::VERIFY_COPIES, [&bucket], &request).await {
+                Ok(report) if report.finished => break report,
+                Ok(report) => show_phase(&bucket, report.phase, &mut shown),
+                Err(error) if is_single => {
+                    return Err(error).with_context(|| format!("cannot verify bucket '{bucket}'"));
+                }
+                Err(error) => {
+                    let (bucket, unverified) = (bucket.clone(), vec![format!("{error:#}")]);
+                    break CopiesReport { bucket, finished: true, unverified, ..<_>::default() };
+                }
             }
-            show_phase(bucket, report.phase, &mut shown);
-        }
+        });
     }
-    let differs = reports.iter().flat_map(|it| &it.copies).any(|it| it.differing_keys > 0);
-    let exit = if differs { Exit::Warn } else { Exit::Ok };
+    let exit = match reports.iter().flat_map(|it| &it.copies).any(|it| it.differing_keys > 0) {
+        _ if reports.iter().any(|it| !it.unverified.is_empty()) => Exit::Failed,
+        true => Exit::Warn,
+        false => Exit::Ok,
+    };
     Ok(Report::formatted(output, &reports, |all| render::comparisons(all))?.exit(exit))
 }

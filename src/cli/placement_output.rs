@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use http::Uri;
 
 use quorate_base::types::{ByteCount, counted};
+use quorate_sync::bucket_replication::exact::{DataReport, DataSide};
 use quorate_sync::sites::{
     BucketPlacement, ConflictReport, CopiesReport, CopyCondition, CopyStatus, FailoverReport,
 };
@@ -199,12 +200,33 @@ pub(super) fn comparisons(reports: &[CopiesReport]) -> String {
             let version = it.version_id.as_ref().map(|id| format!(" (version {id})"));
             format!("  {:<9} {}{}\n", it.difference, it.key, version.unwrap_or_default())
         }));
+        lines.push(data_check(copy.data.as_ref(), ["the home", "the copy"]));
+    }
+    for CopiesReport { bucket, unverified, .. } in reports {
+        lines.extend(unverified.iter().map(|reason| format!("{bucket}: not verified: {reason}\n")));
     }
     match lines.is_empty() {
-        true => "No bucket has a complete copy.\nNext: quorate bucket set NAME --copies SITE\n"
-            .to_owned(),
+        true => "No bucket has a copy.\nNext: quorate bucket set NAME --copies SITE\n".to_owned(),
         false => lines.concat(),
     }
+}
+
+/// Renders the damaged and healed versions of a comparison between two named sides.
+pub(super) fn data_check(report: Option<&DataReport>, [source, destination]: [&str; 2]) -> String {
+    let Some(report) = report else {
+        return "  The data was not checked, because one side runs an older release.\n".to_owned();
+    };
+    let mut lines = Vec::new();
+    for it in &report.versions {
+        let side = if it.side == DataSide::Source { source } else { destination };
+        let version = it.version_id.as_ref().map(|id| format!(" (version {id})"));
+        lines.push(format!("  damaged   {}{} at {side}\n", it.key, version.unwrap_or_default()));
+    }
+    for (count, label) in [(report.damaged, "Unreadable"), (report.healed, "Healed")] {
+        lines.extend((count > 0).then(|| format!("  {label}: {}.\n", counted(count, "version"))));
+    }
+    lines.extend(report.error.iter().map(|error| format!("  Healing failed: {error}\n")));
+    lines.concat()
 }
 
 fn incompleteness(report: &ConflictReport) -> String {

@@ -15,6 +15,7 @@ use quorate_sync::bucket_replication::{
 
 use super::OutputFormat;
 use super::client::AdminClient;
+use super::placement_output::data_check;
 use super::report::{Exit, Report};
 use super::table::{Table, format_duration, or_dash};
 
@@ -37,9 +38,13 @@ pub(super) enum ReplicationCommand {
         /// Compare with only this target [default: all targets of the bucket]
         #[arg(long, value_name = "NAME")]
         target: Option<String>,
-        /// Queue the objects that are missing or different at a destination; deletes nothing
+        /// Queue the objects that are missing or different at a destination, and heal unreadable data on
+        /// both sides; deletes nothing
         #[arg(long)]
         repair: bool,
+        /// Read all data on both sides against its checksums, working at most half of the time
+        #[arg(long)]
+        deep: bool,
     },
     /// Queue every object that a bucket's rules select, including objects older than the rules
     Resync {
@@ -65,8 +70,8 @@ pub(super) async fn run(
             };
             Report::formatted(output, &report, render_status)
         }
-        ReplicationCommand::Verify { bucket, target, repair } => {
-            let request = VerifyReplicasRequest { target, repair };
+        ReplicationCommand::Verify { bucket, target, repair, deep } => {
+            let request = VerifyReplicasRequest { target, repair, deep };
             let mut report = admin.call(endpoints::VERIFY_REPLICATION, [&bucket], &request).await?;
             let (clock, mut pause) = (OsClock::new(), POLL_BACKOFF.first());
             while report.running {
@@ -182,10 +187,16 @@ fn render_comparison(bucket: &str, comparison: &ReplicaComparison) -> String {
         let key = difference.key.clone();
         table.row([kind.to_owned(), key, or_dash(difference.version_id.as_ref())]);
     }
-    if *differing > 0 {
+    if !comparison.differences.is_empty() {
         text += &table.render();
     }
-    let unlisted = differing.saturating_sub(comparison.differences.len() as u64);
+    if comparison.mode == Some(ReplicationMode::Exact)
+        && (comparison.error.is_none() || comparison.objects_only)
+    {
+        text += &data_check(comparison.data.as_ref(), ["the source", "the destination"]);
+    }
+    let damaged = comparison.data.as_ref().map_or(0, |it| it.damaged);
+    let unlisted = differing.saturating_sub(comparison.differences.len() as u64 + damaged);
     for (count, note) in [
         (unlisted, "Not listed"),
         (*pending, "Still pending"),
@@ -197,7 +208,7 @@ fn render_comparison(bucket: &str, comparison: &ReplicaComparison) -> String {
         }
     }
     let is_repairable = comparison.differences.iter().any(|it| it.kind != ReplicaMismatch::Extra);
-    if is_repairable && !comparison.repair {
+    if (is_repairable || damaged > 0) && !comparison.repair {
         let _ = writeln!(text, "Next: quorate replication verify {bucket} --repair");
     }
     text

@@ -54,7 +54,8 @@ pub(super) enum SiteCommand {
         /// Also drop the site's copies of buckets
         #[arg(long)]
         force: bool,
-        /// Give up the objects of the buckets that have no complete copy, if the site is unreachable
+        /// Give up the objects of the buckets that have no complete copy, if the site is unreachable,
+        /// and drop its copies even if their homes have lost data
         #[arg(long)]
         abandon_buckets: bool,
     },

@@ -68,5 +68,6 @@ pub(super) fn start(node: &Arc<Node>) {
     node.workers.start([backfill_worker(node.catalog.clone())]);
     deliveries.by_purpose.insert(Purpose::Site, Arc::clone(node.placements()) as Arc<dyn Delivery>);
     node.workers.start(node.placements().workers());
+    node.workers.start([node.placements().healing_worker(Arc::clone(replicator))]);
     node.start_dispatcher(Arc::new(deliveries));
 }

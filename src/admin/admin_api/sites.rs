@@ -30,7 +30,7 @@ pub struct RemoveSiteQuery {
     /// Whether to drop the site's copies of buckets.
     pub force: bool,
     /// Whether to give up the objects of the buckets that have no complete copy, if the site is
-    /// unreachable. This implies `force`.
+    /// unreachable, and to drop its copies even if their homes have lost data. This implies `force`.
     pub abandon_buckets: bool,
 }
 

@@ -243,6 +243,7 @@ impl Scanner {
         if self.is_tick_due() {
             let tally = self.monitor.state.lock().tally().total();
             export(&tally);
+            self.share_damage();
             self.observe(&count.assignment).await;
         }
     }

@@ -13,8 +13,8 @@ use quorate_base::codec::{Format, decode_format, encode_format};
 use quorate_base::env::{Monotonic, NextStep, Step, Worker, deadline_in, log, metrics};
 use quorate_base::ring::{Layout, LayoutVersion, ShardSegment};
 use quorate_base::types::NodeId;
-use quorate_catalog::Assignment;
-use quorate_cluster::membership::{PeerState, facts};
+use quorate_catalog::{Assignment, KnownDamage};
+use quorate_cluster::membership::{Liveness, PeerState, facts};
 use quorate_cluster::tables::ReplicationError;
 use quorate_registry::{LossRecords, ShardId, bucket_of};
 use quorate_store::{Batch, Family};
@@ -59,6 +59,9 @@ const UNFETCHABLE_FACT: &str = "unfetchable";
 
 /// The gossip key whose value is non-empty while a node lacks more extents than it reports.
 const BACKLOG_FACT: &str = "fetch_backlog";
+
+/// The gossip key of the [`KnownDamage`] that a node has counted, as JSON.
+const DAMAGE_FACT: &str = "damaged_buckets";
 
 /// The key of the [`DurableState`] in [`Family::Local`].
 const STATE_KEY: &[u8] = b"health/state";
@@ -273,6 +276,7 @@ impl Scanner {
         if is_ready && Box::pin(self.count_if_due(&assignment, prompt)).await.is_none() {
             return NextStep::now();
         }
+        self.share_damage();
         self.monitor.served.send_replace(request);
         if is_ready && is_tick {
             Box::pin(self.verify(&assignment)).await;
@@ -293,6 +297,22 @@ impl Scanner {
             value.clone_into(published);
             self.monitor.gossip.publish(fact, value.to_owned());
         }
+    }
+
+    /// Publishes the unreadable versions that this node has counted, and adds those of its peers.
+    pub(super) fn share_damage(&mut self) {
+        let (monitor, mut damage) = (Arc::clone(&self.monitor), KnownDamage::default());
+        let total = monitor.state.lock().tally().total();
+        total.shards.iter().for_each(|(shard, it)| damage.record(shard.bucket, it.affected()));
+        let own = serde_json::to_string(&damage).ok().filter(|_| damage != KnownDamage::default());
+        self.publish(DAMAGE_FACT, &own.unwrap_or_default());
+        for peer in monitor.gossip.peers() {
+            // Other nodes have taken over the shards of a peer that is down.
+            let is_counting = peer.node != monitor.local_node() && peer.liveness == Liveness::Up;
+            let fact = peer.facts.get(DAMAGE_FACT).filter(|_| is_counting);
+            damage.merge(fact.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default());
+        }
+        monitor.catalog.set_known_damage(damage);
     }
 
     /// Reports the data that this node lacks, and updates the conditions.

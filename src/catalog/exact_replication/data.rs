@@ -62,7 +62,9 @@ impl ReplicaReceiver<'_> {
                 Box::pin(self.store_attached((&change.key, object), source, started_at)).await?
             }
             ReplicaData::Staged(upload) => {
-                Box::pin(self.assemble_chunks(change, upload, started_at)).await?
+                let (key, identity, length) =
+                    (&change.key, change.data_identity(), change.data_length());
+                Box::pin(self.assemble_chunks(key, &identity, length, upload, started_at)).await?
             }
         };
         if let SourceEncryption::Customer(encryption) = &object.encryption {

@@ -385,7 +385,7 @@ impl Catalog {
 }
 
 impl ReplicaReceiver<'_> {
-    fn check_scope(&self, scope: &DigestScope) -> Result<(), ReplicaError> {
+    pub(super) fn check_scope(&self, scope: &DigestScope) -> Result<(), ReplicaError> {
         match (&scope.rules, self.sender) {
             (Some(rules), _) if rules.len() <= RULES_MAX => Ok(()),
             (None, ReplicaSender::Site(_)) => Ok(()),

@@ -27,8 +27,10 @@ mod admission;
 mod change;
 mod conflict;
 mod data;
+mod data_check;
 mod deletion;
 mod digests;
+mod healing;
 mod merge;
 mod metadata;
 mod outgoing;
@@ -44,9 +46,12 @@ pub use admission::{ReplicaRights, ReplicaSender};
 
 pub use change::{ReplicaChange, ReplicaError, ReplicaOutcome};
 pub use data::ReplicaData;
+pub use data_check::{CheckDepth, DamagedBody, DataCursor, DataPage, DataQuery};
 pub use digests::{
     DigestPage, DigestQuery, DigestScope, INSPECTED_VERSIONS_MAX, Leaves, VersionCoordinate,
     VersionDigest, VersionStatus,
 };
+pub use healing::{FETCHED_BYTES, ReadCheck};
 pub use outgoing::OutgoingReplica;
+pub use receiver::ReplicaReceiver;
 pub use staging::{StagedReplica, is_staging_upload};

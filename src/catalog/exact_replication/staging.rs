@@ -54,9 +54,12 @@ pub fn is_staging_upload(upload: UploadId) -> bool {
     upload.as_bytes().starts_with(&[0; TIME_BYTES])
 }
 
-/// Returns the start of the IDs of all uploads that stage the data of `change` in equal chunks.
-fn id_prefix(change: &ReplicaChange, chunk_bytes: u64) -> Result<Vec<u8>, CatalogError> {
-    let identity = digest(&SHA256, &encode_message(&(change.data_identity(), chunk_bytes))?);
+/// Returns the start of the IDs of all uploads that stage the same data in equal chunks.
+pub(super) fn id_prefix(
+    identity: &impl Serialize,
+    chunk_bytes: u64,
+) -> Result<Vec<u8>, CatalogError> {
+    let identity = digest(&SHA256, &encode_message(&(identity, chunk_bytes))?);
     Ok([&[0; TIME_BYTES], &identity.as_ref()[..PREFIX_BYTES - TIME_BYTES]].concat())
 }
 
@@ -72,17 +75,28 @@ impl ReplicaReceiver<'_> {
     ) -> Result<StagedReplica, ReplicaError> {
         let change = self.admitted(change)?.change;
         let object = change.object().ok_or(ReplicaError::Invalid("a deletion has no data"))?;
-        let (key, uploads) = (&change.key, self.catalog.uploads());
-        let prefix = id_prefix(&change, chunk_bytes)?;
-        if let Some(upload) = Box::pin(self.find_staged(key, &prefix)).await? {
-            let parts = uploads.scan_parts(self.bucket, key, upload, 0, CHUNKS_MAX.into()).await?;
-            let chunks = parts.iter().map(|part| part.summary.number).collect();
-            return Ok(StagedReplica { upload, chunks });
+        let (key, prefix) = (&change.key, id_prefix(&change.data_identity(), chunk_bytes)?);
+        if let Some(staged) = self.resume_staged(key, &prefix).await? {
+            return Ok(staged);
         }
         let (class, encryption) = (Some(self.class_for(object)), self.encryption_for(key, object));
         let object = NewObject { class, encryption: encryption.await?, ..NewObject::default() };
-        let upload = uploads.open_staging((self.bucket, key), &prefix, object).await?;
+        let upload =
+            self.catalog.uploads().open_staging((self.bucket, key), &prefix, object).await?;
         Ok(StagedReplica { upload, chunks: Vec::new() })
+    }
+
+    /// Returns the progress of the open upload whose ID starts with `prefix`, if there is one.
+    pub(super) async fn resume_staged(
+        &self,
+        key: &Key,
+        prefix: &[u8],
+    ) -> Result<Option<StagedReplica>, ReplicaError> {
+        let Some(upload) = Box::pin(self.find_staged(key, prefix)).await? else { return Ok(None) };
+        let uploads = self.catalog.uploads();
+        let parts = uploads.scan_parts(self.bucket, key, upload, 0, CHUNKS_MAX.into()).await?;
+        let chunks = parts.iter().map(|part| part.summary.number).collect();
+        Ok(Some(StagedReplica { upload, chunks }))
     }
 
     /// Returns the open upload whose ID starts with `wanted`, and aborts abandoned staging uploads.
@@ -165,18 +179,20 @@ impl ReplicaReceiver<'_> {
     /// Builds a body from the chunks of a staging upload, without copying data.
     pub(super) async fn assemble_chunks(
         &self,
-        change: &ReplicaChange,
+        key: &Key,
+        identity: &(impl Serialize + Sync),
+        length: u64,
         upload: UploadId,
         started_at: HybridTime,
     ) -> Result<ReceivedBody, ReplicaError> {
-        let (catalog, bucket, key) = (&self.catalog, self.bucket, &change.key);
+        let (catalog, bucket) = (&self.catalog, self.bucket);
         self.check_staging(key, upload)?;
         let parts = catalog.uploads().scan_parts(bucket, key, upload, 0, CHUNKS_MAX.into()).await?;
         let sizes: Vec<u64> = parts.iter().map(|part| part.summary.size).collect();
-        let prefix = id_prefix(change, sizes.first().copied().unwrap_or_default())?;
+        let prefix = id_prefix(identity, sizes.first().copied().unwrap_or_default())?;
         let is_complete = upload.as_bytes().starts_with(&prefix)
             && parts.iter().zip(1..).all(|(part, number)| part.summary.number == number)
-            && sizes.iter().sum::<u64>() == change.data_length();
+            && sizes.iter().sum::<u64>() == length;
         if !is_complete {
             // The sender starts again with a new upload.
             self.discard_staged(key, upload).await?;

@@ -38,3 +38,4 @@ pub(super) use get::decode_manifest;
 pub(super) use get::load_manifest;
 pub(super) use import::adopt_checksums;
 pub(super) use sloppy_bodies::queue_sloppy_body;
+pub(super) use transition::VersionTarget;

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::backfill::BackfillProgress;
+use super::exact::DataReport;
 use super::exact::EntryObstacle;
 
 /// The maximum number of differences that a comparison lists. All differences are counted.
@@ -146,6 +147,10 @@ pub struct ReplicaComparison {
     pub queued: u64,
     /// The first 1,000 differences.
     pub differences: Vec<ReplicaDifference>,
+    /// The check of the data, whose damaged versions count as `differing`; `null` in the mode `plain`
+    /// and with an older release.
+    #[serde(default)]
+    pub data: Option<DataReport>,
     /// The reason that the comparison stopped early or that key-value entries are left out; `null` if
     /// it covered everything.
     pub error: Option<String>,
@@ -191,8 +196,12 @@ pub struct ReplicaVerification {
 pub struct VerifyReplicasRequest {
     /// The only target to compare with; `null` for all targets of the bucket.
     pub target: Option<String>,
-    /// Whether to queue the objects that a destination lacks or stores differently.
+    /// Whether to queue the objects that a destination lacks or stores differently, and to heal
+    /// unreadable data on both sides.
     pub repair: bool,
+    /// Whether both sides read all of their data, instead of only the indexes of their disks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deep: bool,
 }
 
 /// The parameters of a resync.

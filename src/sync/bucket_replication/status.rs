@@ -86,6 +86,8 @@ impl Replicator {
     ) -> ReplicationState {
         let clock = &*self.catalog.coordinator().context().clock;
         let connected = timeout_at(clock, deadline, self.connect(bucket, subscription)).await;
+        let destination = connected.as_ref().and_then(|it| it.as_ref().ok());
+        let damaged = destination.and_then(|it| it.0.peer.damaged_versions()).unwrap_or(0);
         let (mode, probe_error) = match connected {
             Some(Ok((_, mode))) => (Some(mode), None),
             Some(Err(error)) => (None, Some(error)),
@@ -106,7 +108,6 @@ impl Replicator {
         let rules = subscription.replication_rules().iter().filter(|it| it.enabled).count() as u64;
         let left_out = describe_left_out(entries, mode).filter(|_| has_entries == Some(true));
         let rejections = describe_rejections(self.catalog.registry(), bucket, subscription);
-        let damaged = 0;
         let oldest = backlog.and_then(|backlog| backlog.oldest);
         let mut state = ReplicationState {
             bucket: bucket.name.to_string(),
@@ -149,7 +150,9 @@ impl Replicator {
         let (record, subscriptions) = self.subscriptions(bucket, request.target.as_deref())?;
         let ids: Vec<_> = subscriptions.iter().map(|subscription| subscription.id).collect();
         self.catalog.registry().request_resync(&record, &ids).boxed().await?;
-        self.report(Some(bucket)).await
+        let report = self.report(Some(bucket)).await?;
+        self.start_healing(record, subscriptions, &report).boxed().await;
+        Ok(report)
     }
 
     pub(super) fn bucket(&self, name: &str) -> Result<Arc<BucketRecord>, ReplicatorError> {

@@ -10,20 +10,21 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 
-use quorate_base::env::TaskHandle;
+use quorate_base::env::{TaskHandle, log};
 use quorate_base::types::BucketId;
+use quorate_catalog::CheckDepth;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, Subscription};
 
 use super::backfill::common_prefix;
-use super::exact::{self, CompareOptions, Comparison, DifferenceKind};
+use super::exact::{self, CompareOptions, Comparison, DataOptions, DataReport, DifferenceKind};
 use super::metrics::DIFFERENCES;
 use super::plain;
 use super::rejections::Rejections;
 use super::replicator::Replicator;
 use super::reports::{
     LISTED_DIFFERENCES_MAX, ReplicaComparison, ReplicaDifference, ReplicaMismatch,
-    ReplicaVerification, ReplicationMode, VerifyReplicasRequest,
+    ReplicaVerification, ReplicationMode, ReplicationReport, VerifyReplicasRequest,
 };
 use super::status::ReplicatorError;
 
@@ -33,15 +34,22 @@ const RUNNING_MAX: usize = 4;
 /// The maximum number of buckets whose latest verification a node keeps.
 const KEPT_MAX: usize = 32;
 
+const ALL_DISABLED: &str = "all rules for this target are disabled";
+
 struct Job {
     request: VerifyReplicasRequest,
     report: Arc<Mutex<ReplicaVerification>>,
     _task: TaskHandle,
 }
 
-/// The latest verification of each bucket on this node.
+/// The tasks of this node that check buckets.
 #[derive(Default)]
-pub(super) struct Verifications(Mutex<BTreeMap<BucketId, Job>>);
+pub(super) struct Verifications {
+    /// The latest verification of each bucket.
+    jobs: Mutex<BTreeMap<BucketId, Job>>,
+    /// The healing that the latest resync of each bucket has started.
+    resyncs: Mutex<BTreeMap<BucketId, TaskHandle>>,
+}
 
 impl Replicator {
     /// Starts a verification. If the same verification is running, returns that one instead.
@@ -57,7 +65,7 @@ impl Replicator {
     ) -> Result<ReplicaVerification, ReplicatorError> {
         let (bucket, subscriptions) = self.subscriptions(name, request.target.as_deref())?;
         let (context, mut jobs) =
-            (self.catalog.coordinator().context(), self.verifications.0.lock());
+            (self.catalog.coordinator().context(), self.verifications.jobs.lock());
         let is_running = |job: &Job| job.report.lock().running;
         match jobs.get(&bucket.id).filter(|job| is_running(job)) {
             Some(job) if job.request == request => return Ok(job.report.lock().clone()),
@@ -98,7 +106,7 @@ impl Replicator {
     #[doc(hidden)]
     pub fn latest_verification(&self, name: &str) -> Result<ReplicaVerification, ReplicatorError> {
         let id = self.bucket(name)?.id;
-        let report = self.verifications.0.lock().get(&id).map(|job| job.report.lock().clone());
+        let report = self.verifications.jobs.lock().get(&id).map(|job| job.report.lock().clone());
         report.ok_or_else(|| {
             let message = format!("this node has not verified '{name}' since it was started");
             ReplicatorError::NotFound(message)
@@ -112,11 +120,15 @@ impl Replicator {
         request: VerifyReplicasRequest,
         report: Arc<Mutex<ReplicaVerification>>,
     ) {
+        let depth = if request.deep { CheckDepth::Bytes } else { CheckDepth::Index };
         for subscription in &subscriptions {
             let (target, repair) = (subscription.target.clone(), request.repair);
             let mut result = ReplicaComparison { target, repair, ..ReplicaComparison::default() };
-            result.error =
-                self.compare_and_clear(&bucket, subscription, &mut result).boxed().await.err();
+            result.error = self
+                .compare_and_clear(&bucket, subscription, depth, &mut result)
+                .boxed()
+                .await
+                .err();
             DIFFERENCES.with_label_values(&[&result.target]).inc_by(result.differing);
             report.lock().targets.push(result);
         }
@@ -127,11 +139,74 @@ impl Replicator {
         report.running = false;
     }
 
+    /// Returns the number of versions that a target cannot read, unless it cannot take part in healing.
+    pub(crate) async fn damage_at_target(
+        &self,
+        bucket: &BucketRecord,
+        subscription: &Subscription,
+    ) -> Result<Option<u64>, String> {
+        if !subscription.replication_rules().iter().any(|rule| rule.enabled) {
+            return Err(ALL_DISABLED.to_owned());
+        }
+        let (destination, mode) = self.connect(bucket, subscription).await?;
+        let damaged = destination.peer.damaged_versions().unwrap_or(0);
+        Ok((mode == ReplicationMode::Exact).then_some(damaged))
+    }
+
+    /// Heals the known damage of a bucket and of its exact replica.
+    pub(crate) async fn heal(
+        &self,
+        bucket: &BucketRecord,
+        subscription: &Subscription,
+    ) -> Result<Option<DataReport>, String> {
+        let (destination, _) = self.connect(bucket, subscription).await?;
+        let (catalog, peer) = (&self.catalog, &destination.peer);
+        let checked = exact::check_data(catalog, bucket, subscription, peer, DataOptions::HEAL);
+        checked.boxed().await.map_err(|error| error.to_string())
+    }
+
+    /// Starts to heal the exact replicas in `report`. The backfill of a resync cannot do that, because
+    /// a destination ignores a version that it already lists.
+    pub(super) async fn start_healing(
+        &self,
+        bucket: Arc<BucketRecord>,
+        subscriptions: Vec<Subscription>,
+        report: &ReplicationReport,
+    ) {
+        let (id, catalog, mut replicas) = (bucket.id, self.catalog.clone(), Vec::new());
+        for subscription in subscriptions {
+            let state = report.replications.iter().find(|it| it.target == subscription.target);
+            if state.is_some_and(|it| it.mode == Some(ReplicationMode::Exact))
+                && let Ok((destination, _)) = self.connect(&bucket, &subscription).await
+            {
+                replicas.push((subscription, destination));
+            }
+        }
+        let work = async move {
+            for (subscription, to) in replicas {
+                let healed = exact::check_data(
+                    &catalog,
+                    &bucket,
+                    &subscription,
+                    &to.peer,
+                    DataOptions::HEAL,
+                );
+                let Err(error) = healed.boxed().await else { continue };
+                log::warn!(bucket = %bucket.name, %error, "healing during a resync failed");
+            }
+        };
+        let task = self.catalog.coordinator().context().tasks.spawn("resync healing", work.boxed());
+        let mut resyncs = self.verifications.resyncs.lock();
+        resyncs.retain(|id, _| self.catalog.registry().bucket_by_id(*id).is_some());
+        resyncs.insert(id, task);
+    }
+
     /// Compares both sides, and forgets the target's rejections if nothing differs any longer.
     async fn compare_and_clear(
         &self,
         bucket: &BucketRecord,
         subscription: &Subscription,
+        depth: CheckDepth,
         result: &mut ReplicaComparison,
     ) -> Result<(), String> {
         let rejections = Rejections::of(self.catalog.registry(), bucket, subscription);
@@ -140,7 +215,7 @@ impl Replicator {
         if let Some(id) = id {
             rejections.start_verification(id).await.map_err(|error| error.to_string())?;
         }
-        self.compare(bucket, subscription, result).boxed().await?;
+        self.compare(bucket, subscription, depth, result).boxed().await?;
         match id.filter(|_| result.differing == 0 && result.pending == 0) {
             Some(id) => rejections.clear(id).await.map_err(|error| error.to_string()),
             None => Ok(()),
@@ -151,13 +226,17 @@ impl Replicator {
         &self,
         bucket: &BucketRecord,
         subscription: &Subscription,
+        depth: CheckDepth,
         result: &mut ReplicaComparison,
     ) -> Result<(), String> {
         if !subscription.replication_rules().iter().any(|rule| rule.enabled) {
-            return Err("all rules for this target are disabled".to_owned());
+            return Err(ALL_DISABLED.to_owned());
         }
         let (destination, mode) = self.connect(bucket, subscription).await?;
         result.mode = Some(mode);
+        if mode == ReplicationMode::Plain && depth == CheckDepth::Bytes {
+            return Err("--deep needs an exact replica, but this target is plain".to_owned());
+        }
         if mode == ReplicationMode::Plain {
             let (catalog, client) = (&self.catalog, &destination.client);
             let compared = plain::compare(catalog, client, (bucket, subscription), result);
@@ -186,6 +265,15 @@ impl Replicator {
         );
         let (comparison, obstacle) = compared.boxed().await.map_err(|error| error.to_string())?;
         add_exact(result, comparison);
+        let (peer, options) =
+            (&destination.peer, DataOptions { depth, only: None, heals: result.repair });
+        let checked = exact::check_data(&self.catalog, bucket, subscription, peer, options);
+        result.data = checked.boxed().await.map_err(|error| error.to_string())?;
+        match &result.data {
+            Some(data) => result.differing += data.damaged,
+            None if depth == CheckDepth::Bytes => return Err(exact::OLDER_RELEASE.to_owned()),
+            None => {}
+        }
         obstacle.map_or(Ok(()), |obstacle| Err(result.leave_out_entries(obstacle)))
     }
 }

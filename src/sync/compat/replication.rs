@@ -155,7 +155,7 @@ pub struct VerifyReplicasRequest {
 
 impl From<VerifyReplicasRequest> for current::VerifyReplicasRequest {
     fn from(it: VerifyReplicasRequest) -> Self {
-        Self { target: it.target, repair: it.repair }
+        Self { target: it.target, repair: it.repair, deep: false }
     }
 }
 

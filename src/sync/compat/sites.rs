@@ -115,7 +115,7 @@ pub struct VerifyCopiesRequest {
 
 impl From<VerifyCopiesRequest> for current::VerifyCopiesRequest {
     fn from(it: VerifyCopiesRequest) -> Self {
-        Self { repair: it.repair }
+        Self { repair: it.repair, deep: false }
     }
 }
 

@@ -159,6 +159,10 @@ impl Sites {
             };
         }
         self.exchange_status(&own, site).await;
+        if removal == Removal::DropCopies {
+            self.buckets_to_release(name, removal)?;
+            Box::pin(self.require_intact_homes(name)).await?;
+        }
         let forget = |settings: &mut BucketSettings| {
             let Some(placement) = &mut settings.placement else { return Ok(()) };
             if placement.home == name

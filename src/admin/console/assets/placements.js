@@ -5,6 +5,7 @@ import { sh } from './commands.js';
 import { ask } from './dialog.js';
 import { h } from './dom.js';
 import { NONE, bytes, count, counted, moment, span } from './format.js';
+import { DEEP_FIELD, verifyFlags } from './replication.js';
 import { actions, badge, card, note, table } from './widgets.js';
 
 /**
@@ -82,12 +83,14 @@ const changeHome = (placement, sites) => ask({
 /** @param {Placement} placement */
 const verify = (placement) => ask({
   title: `Compare the copies of ${placement.bucket}`,
-  text: 'Each site reads the metadata of all objects in the bucket.',
+  text: 'Each site reads the metadata of all objects in the bucket, and looks their data up on its disks.',
+  fields: [{ label: 'Send missing versions and heal unreadable data', name: 'repair', type: 'checkbox' }, DEEP_FIELD],
   isDangerous: false,
   action: 'Compare',
-  line: () => sh`quorate site verify ${placement.bucket}`,
+  /** @param {Values} values */
+  line: ({ repair, deep }) => sh`quorate site verify ${placement.bucket} ${verifyFlags(repair, deep)}`,
   /** @type {(values: Values, progress: Element, signal: AbortSignal) => Promise<unknown>} */
-  run: (_, progress, signal) => untilFinished(path(placement, 'placement/verify'), {}, progress, signal),
+  run: ({ repair, deep }, progress, signal) => untilFinished(path(placement, 'placement/verify'), { repair: Boolean(repair), deep: Boolean(deep) }, progress, signal),
 });
 
 /** @param {Copy} copy */

@@ -12,7 +12,8 @@ import { actions, badge, button, card, note, table } from './widgets.js';
  * @typedef {{ scanned: number }} Backfill
  * @typedef {{ target: string, mode?: string, rules: number, pending: number, lag_seconds: number, last_error?: string, backfill?: Backfill, condition: string }} State
  * @typedef {{ key: string, version_id?: string, kind: string }} Difference
- * @typedef {{ target: string, source_objects: number, differing: number, pending: number, queued: number, differences: Difference[], error?: string, objects_only: boolean }} Comparison
+ * @typedef {{ healed: number, versions: { key: string, version_id?: string, side: string }[], error?: string }} DataCheck
+ * @typedef {{ target: string, source_objects: number, differing: number, pending: number, queued: number, differences: Difference[], data?: ?DataCheck, error?: string, objects_only: boolean }} Comparison
  */
 
 const POLL_MILLISECONDS = 500;
@@ -25,18 +26,26 @@ function stateBadge({ condition, backfill }) {
   return badge(condition.replace('_', ' ') + (backfill ? `: ${counted(backfill.scanned, 'version')} scanned` : ''), TONES[condition]);
 }
 
+export const DEEP_FIELD = { label: 'Read all data on both sides', name: 'deep', type: 'checkbox' };
+
+/** @type {(repair: boolean, deep: boolean) => string[]} */
+export const verifyFlags = (repair, deep) => [repair ? ['--repair'] : [], deep ? ['--deep'] : []].flat();
+
 /** @param {Comparison} comparison */
-function findings({ target, source_objects: compared, differing, pending, queued, differences, error, objects_only: isObjectsOnly }) {
+function findings({ target, source_objects: compared, differing, pending, queued, differences, data, error, objects_only: isObjectsOnly }) {
   if (error && !isObjectsOnly) return note(`The comparison with ${target} failed: ${error}`);
+  const damaged = (data?.versions ?? []).map((it) => ({ ...it, kind: `damaged at the ${it.side}` }));
   return [
     note(`${target}: ${counted(differing, 'difference')} in ${counted(compared, 'object')}.`, pending > 0 && ` ${counted(pending, 'change')} still pending.`,
       queued > 0 && ` ${counted(queued, 'object')} queued for replication.`),
     error && note(`${target}: ${error}.`),
+    Boolean(data?.healed) && note(`${counted(data?.healed ?? 0, 'version')} healed.`),
+    data?.error && note(`Healing failed: ${data.error}`),
     differing > 0 && table(`Differences at ${target}`, [
       { title: 'Key', kind: 'name', cell: (/** @type {Difference} */ it) => it.key },
       { title: 'Version', cell: (/** @type {Difference} */ it) => it.version_id ?? NONE },
       { title: 'Difference', cell: (/** @type {Difference} */ it) => it.kind },
-    ], differences),
+    ], [...differences, ...damaged]),
   ];
 }
 
@@ -46,10 +55,10 @@ async function verify({ name }) {
   // The dialog has no type annotations, so its inferred options are too narrow.
   const done = await ask(/** @type {any} */ ({
     title: `Verify ${name}`, action: 'Verify', text: 'The verification lists the bucket and each of its destinations. It deletes nothing.',
-    fields: [{ label: 'Queue missing and different objects', name: 'repair', type: 'checkbox' }],
-    line: (/** @type {{ repair: boolean }} */ { repair }) => sh`quorate replication verify ${name} ${repair ? ['--repair'] : []}`,
-    run: async (/** @type {{ repair: boolean }} */ { repair }, /** @type {unknown} */ _progress, /** @type {AbortSignal} */ signal) => {
-      let report = await admin('POST', path, { repair: Boolean(repair) }, signal);
+    fields: [{ label: 'Queue missing and different objects, and heal unreadable data', name: 'repair', type: 'checkbox' }, DEEP_FIELD],
+    line: (/** @type {{ repair: boolean, deep: boolean }} */ { repair, deep }) => sh`quorate replication verify ${name} ${verifyFlags(repair, deep)}`,
+    run: async (/** @type {{ repair: boolean, deep: boolean }} */ { repair, deep }, /** @type {unknown} */ _progress, /** @type {AbortSignal} */ signal) => {
+      let report = await admin('POST', path, { repair: Boolean(repair), deep: Boolean(deep) }, signal);
       while (report.running) {
         await new Promise((resolve) => { setTimeout(resolve, POLL_MILLISECONDS); });
         report = await admin('GET', path, undefined, signal);

@@ -1,5 +1,5 @@
 //! The receiving side of exact replication, which is an extension of the S3 API. The operation
-//! authorizes the request and passes its body to [`receive_with_entries`].
+//! authorizes the request and passes its body to [`receive_with_access`].
 
 use axum::body::Body;
 use futures_util::{StreamExt, stream};
@@ -11,13 +11,13 @@ use crate::s3::error::{Code, S3Error};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use quorate_base::types::Key;
-use quorate_catalog::{BodySource, CatalogError, ObjectSettings};
+use quorate_catalog::{BodySource, CatalogError, ObjectRecord, ObjectSettings, ReplicaError};
 use quorate_registry::identities::CallContext;
 use quorate_registry::settings::Right;
 use quorate_registry::settings::policy::S3_ARN_PREFIX;
 use quorate_sync::bucket_replication::exact::{
     EntryAccess, ExactResponse, QUERY_PARAMETER, ReplicaRights, ReplicaSender, RequestKind,
-    RequestToken, receive_with_entries,
+    RequestToken, SenderAccess, receive_with_access,
 };
 
 use super::version;
@@ -100,14 +100,16 @@ impl ReplicateObject {
             };
             Ok(Some((piece, body)))
         });
-        let sender = (&sender, self.entry_access(&call)?);
-        let received = receive_with_entries(
-            call.catalog(),
-            call.bucket()?,
-            sender,
-            self.token,
-            pieces.boxed(),
-        );
+        let may_read = |object: &ObjectRecord| {
+            let action = object.version.map_or("s3:GetObject", |_| "s3:GetObjectVersion");
+            let permit = call.access.read_permit(object.key.as_str(), object.version);
+            let is_allowed = permit.is_ok_and(|it| it.check_object(&object.settings).is_ok());
+            is_allowed.then_some(()).ok_or(ReplicaError::Denied(action))
+        };
+        let entries = self.entry_access(&call)?;
+        let sender = SenderAccess { sender: &sender, entries, may_read: &may_read };
+        let received =
+            receive_with_access(call.catalog(), call.bucket()?, sender, self.token, pieces.boxed());
         let ExactResponse { status, body } = Box::pin(received).await;
         let mut reply = reply::empty(status).map(|_| Body::from(body));
         reply::set(&mut reply, "content-type", "application/octet-stream");

@@ -89,13 +89,10 @@ impl QuorumCoordinator {
                 }
             }
             ReplicaRequest::Rescue { layout, row } => {
-                let row = row.key();
-                match self.locate(layout, &row) {
-                    Err(reply) => (reply, Bytes::new()),
-                    Ok((partition, _)) => {
-                        self.local_row_reply(&row, partition, ReadDetail::RecordAndBytes).await
-                    }
-                }
+                Box::pin(self.rescue(layout, row.key())).await
+            }
+            ReplicaRequest::Refill { layout, row, record } => {
+                (Box::pin(self.refill(layout, row.key(), record, attachment)).await, Bytes::new())
             }
             ReplicaRequest::Vote { layout, electorate, row, n, begun, ask } => {
                 let row = row.key();
@@ -126,6 +123,29 @@ impl QuorumCoordinator {
                 }
             }
         })
+    }
+
+    async fn rescue(&self, layout: u64, row: RowKey) -> (ReplicaReply, Bytes) {
+        match self.locate(layout, &row) {
+            Err(reply) => (reply, Bytes::new()),
+            Ok((partition, _)) => {
+                self.local_row_reply(&row, partition, ReadDetail::RecordAndBytes).await
+            }
+        }
+    }
+
+    async fn refill(&self, layout: u64, row: RowKey, record: Bytes, inline: Bytes) -> ReplicaReply {
+        let partition = match self.locate(layout, &row) {
+            Err(reply) => return reply,
+            Ok((partition, _)) => partition,
+        };
+        if self.replica.fetch(&row, partition, ReadDetail::RecordAndBytes).await.is_ok() {
+            return ReplicaReply::Refused { reason: "the row is intact".to_owned() };
+        }
+        match self.replica.restore_inline(&row, partition, &record, &inline).await {
+            Ok(()) => ReplicaReply::Row { record: Some(record) },
+            Err(error) => ReplicaReply::Refused { reason: error.to_string() },
+        }
     }
 
     async fn vote(

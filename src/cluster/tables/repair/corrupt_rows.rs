@@ -115,6 +115,30 @@ impl Coordinator {
         workers
     }
 
+    /// Offers the replicas of a strong row inline bytes from outside the cluster. A replica accepts
+    /// them if they match its record and its own bytes are corrupt.
+    ///
+    /// # Errors
+    /// Returns an error if the row is still unreadable.
+    #[doc(hidden)]
+    pub async fn refill_inline(
+        &self,
+        row: &RowKey,
+        n: usize,
+        inline: Bytes,
+    ) -> Result<(), ReplicationError> {
+        let read = Box::pin(self.read(row, n, Level::Strong, ReadDetail::Record)).await?;
+        let Some(record) = read.record else { return Ok(()) };
+        let plan = ReplicaPlan::for_row(&self.layout, row, n, Level::All)?;
+        let layout = plan.keepers.epoch().0;
+        let request = ReplicaRequest::Refill { layout, row: WireRowKey::of(row), record };
+        let offers: Vec<_> =
+            plan.owners.iter().map(|it| self.call_replica(*it, &request, inline.clone())).collect();
+        // One replica is enough, because the others repair their rows from it.
+        futures_util::future::join_all(offers).await;
+        Box::pin(self.read(row, n, Level::Strong, ReadDetail::RecordAndBytes)).await.map(drop)
+    }
+
     /// Returns the worker that repairs corrupt local rows.
     fn row_repair_worker(&self) -> Worker {
         let step: Step<(Self, Monotonic)> =

@@ -116,6 +116,32 @@ pub(crate) async fn compare_available(
     peer: &ExactPeer,
     options: &CompareOptions,
 ) -> Result<(Comparison, Option<EntryObstacle>), ExactError> {
+    let (tally, obstacle) =
+        Box::pin(compare_all(catalog, bucket, subscription, peer, options)).await?;
+    Ok((tally.result, obstacle))
+}
+
+/// Returns the number of local versions and entries that the peer lacks or stores differently.
+pub(crate) async fn count_unreplicated(
+    catalog: &Catalog,
+    bucket: &BucketRecord,
+    subscription: &Subscription,
+    peer: &ExactPeer,
+) -> Result<u64, ExactError> {
+    let options = CompareOptions { listed_max: 0, ..CompareOptions::default() };
+    match Box::pin(compare_all(catalog, bucket, subscription, peer, &options)).await? {
+        (tally, None) => Ok(tally.unreplicated),
+        (_, Some(obstacle)) => Err(ExactError::Retry(obstacle.to_report())),
+    }
+}
+
+async fn compare_all(
+    catalog: &Catalog,
+    bucket: &BucketRecord,
+    subscription: &Subscription,
+    peer: &ExactPeer,
+    options: &CompareOptions,
+) -> Result<(Tally, Option<EntryObstacle>), ExactError> {
     let started = catalog.coordinator().context().clock.wall();
     peer.ticket(catalog, bucket).await?;
     let rules = match &subscription.rules {
@@ -137,6 +163,7 @@ pub(crate) async fn compare_available(
             differences: Vec::new(),
         },
         last_key: None,
+        unreplicated: 0,
     };
     comparer.compare_into(&mut tally).await?;
     let comparer = Comparer { subject: Subject::Entries, ..comparer };
@@ -148,7 +175,7 @@ pub(crate) async fn compare_available(
         Some(_) => obstacle = None,
     }
     tally.result.differences.sort_by(|one, other| one.key.cmp(&other.key));
-    Ok((tally.result, obstacle))
+    Ok((tally, obstacle))
 }
 
 /// The part of a bucket that one pass compares. An entry counts as one version.
@@ -169,6 +196,8 @@ struct Tally {
     result: Comparison,
     /// The key of the latest difference.
     last_key: Option<Key>,
+    /// The number of differences in versions that the local bucket has.
+    unreplicated: u64,
 }
 
 /// A position in the listing of one side.
@@ -346,6 +375,7 @@ impl Comparer<'_> {
             result.queued += 1;
         }
         result.differing_versions += 1;
+        tally.unreplicated += u64::from(difference.kind != DifferenceKind::Extra);
         if tally.last_key.replace(key.clone()).as_ref() != Some(key) {
             result.differing_keys += 1;
         }

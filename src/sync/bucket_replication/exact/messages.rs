@@ -5,10 +5,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::causality::HybridTime;
+use quorate_base::codec::Crc32c;
 use quorate_base::types::{Key, UploadId};
 use quorate_catalog::{
-    DigestPage, DigestQuery, DigestScope, ReplicaChange, ReplicaOutcome, StagedReplica,
-    VersionCoordinate, VersionDigest, VersionStatus,
+    DamagedBody, DataPage, DataQuery, DigestPage, DigestQuery, DigestScope, ReplicaChange,
+    ReplicaOutcome, StagedReplica, VersionCoordinate, VersionDigest, VersionStatus,
 };
 use quorate_registry::settings::KvMode;
 
@@ -23,6 +24,19 @@ pub(super) enum DataLocation {
     Attached,
     /// The data was sent in chunks to this upload.
     Staged(UploadId),
+}
+
+/// A request about unreadable data. It is sent only to a receiver that reports its damage.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum DataRequest {
+    /// Searches a bounded part of the bucket for damaged bodies.
+    Check(DataQuery),
+    /// Reads one piece of a body that the sender has lost.
+    Fetch { body: DamagedBody, offset: u64 },
+    /// Works like [`Request::Stage`] for a body that the receiver has lost.
+    Stage { body: DamagedBody, chunk_bytes: u64 },
+    /// Replaces a body that the receiver has lost.
+    Heal { body: DamagedBody, data: DataLocation },
 }
 
 /// A request from the sender.
@@ -48,13 +62,29 @@ pub(super) enum Request {
     DigestEntries(DigestQuery),
     /// Works like `Inspect` for key-value entries.
     InspectEntries { scope: DigestScope, entries: Vec<VersionCoordinate> },
+    /// Finds or heals unreadable data.
+    Data(DataRequest),
 }
 
 impl Request {
+    /// Returns the length of the data that follows the message, if the request has data.
+    pub(super) fn attached_length(&self) -> Option<u64> {
+        match self {
+            Self::Apply { change, data: DataLocation::Attached, .. } => Some(change.data_length()),
+            Self::Chunk { length, .. } | Self::ApplyEntry { length, .. } => Some(*length),
+            Self::Data(DataRequest::Heal { body, data: DataLocation::Attached }) => {
+                Some(body.length)
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the kind of the request, which determines the permission that it needs.
     pub(super) fn kind(&self) -> RequestKind {
         match self {
             Self::Hello => RequestKind::Hello,
+            Self::Data(DataRequest::Check(_) | DataRequest::Fetch { .. }) => RequestKind::Compare,
+            Self::Data(DataRequest::Stage { .. } | DataRequest::Heal { .. }) => RequestKind::Object,
             Self::ApplyEntry { is_deletion: true, .. } => RequestKind::Delete,
             Self::ApplyEntry { .. } => RequestKind::Object,
             Self::Apply { change, .. } if change.is_deletion() => RequestKind::Delete,
@@ -75,7 +105,11 @@ impl Request {
             Self::Chunk { key, .. } | Self::Discard { key, .. } | Self::ApplyEntry { key, .. } => {
                 Some(key)
             }
+            Self::Data(DataRequest::Stage { body, .. } | DataRequest::Heal { body, .. }) => {
+                Some(&body.key)
+            }
             Self::Hello
+            | Self::Data(_)
             | Self::Digest(_)
             | Self::Inspect { .. }
             | Self::DigestEntries(_)
@@ -102,6 +136,12 @@ pub(super) enum Reply {
     },
     /// The result of [`Request::Inspect`], in the order of the request.
     Inspected(Vec<VersionStatus>),
+    /// The result of [`DataRequest::Check`].
+    Checked(DataPage),
+    /// The result of [`DataRequest::Fetch`].
+    Piece { data: Bytes, crc: Crc32c },
+    /// The receiver does not have the version to fetch, or has lost its data too.
+    NoData,
     /// The sender has no permission for this request about key-value entries.
     EntriesDenied,
     /// The request failed. It is permanent if no operator action can make a retry succeed.
@@ -127,5 +167,9 @@ pub(super) struct Response {
     /// Whether the receiving cluster understands withdrawals and blind deletions.
     #[serde(default)]
     pub(super) can_withdraw: bool,
+    /// The number of versions that the receiver knows to be unreadable, unless its cluster cannot
+    /// serve a [`DataRequest`].
+    #[serde(default)]
+    pub(super) damaged: Option<u64>,
     pub(super) reply: Reply,
 }

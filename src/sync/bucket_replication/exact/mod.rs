@@ -23,19 +23,24 @@
 mod comparison;
 mod entries;
 mod frame;
+mod healing;
 mod messages;
 mod peer;
 mod receiver;
 mod s3_transport;
 mod sender;
 
-pub(crate) use comparison::compare_available;
 pub use comparison::{CompareOptions, Comparison, Difference, DifferenceKind, compare};
+pub(crate) use comparison::{compare_available, count_unreplicated};
 pub(crate) use entries::probe_entries;
 pub use entries::{EntryObstacle, SentEntry, send_entry};
 pub use frame::{RequestKind, RequestToken};
+pub use healing::{DamagedVersion, DataReport, DataSide};
+pub(crate) use healing::{DataOptions, OLDER_RELEASE, check_data};
 pub use peer::{ExactError, ExactPeer, ExactRequest, ExactTransport, PeerInfo, RESPONSE_BYTES_MAX};
 pub use quorate_catalog::{ReplicaRights, ReplicaSender};
-pub use receiver::{EntryAccess, ExactResponse, receive, receive_with_entries};
+pub use receiver::{
+    EntryAccess, ExactResponse, SenderAccess, receive, receive_with_access, receive_with_entries,
+};
 pub use s3_transport::{QUERY_PARAMETER, SUPPORT_HEADER};
 pub use sender::{Sent, send_change};

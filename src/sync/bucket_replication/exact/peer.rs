@@ -106,6 +106,7 @@ struct Session {
     info: PeerInfo,
     kv: Option<KvMode>,
     can_withdraw: bool,
+    damaged: Option<u64>,
     ticket: HybridTime,
     received_at: Monotonic,
 }
@@ -174,6 +175,11 @@ impl ExactPeer {
         })
     }
 
+    /// Returns the number of unreadable versions in the latest response. An older release has none.
+    pub(crate) fn damaged_versions(&self) -> Option<u64> {
+        self.session.lock().as_ref()?.damaged
+    }
+
     async fn session(&self, catalog: &Catalog) -> Result<Session, ExactError> {
         let now = catalog.coordinator().context().clock.monotonic();
         let cached = *self.session.lock();
@@ -200,6 +206,7 @@ impl ExactPeer {
             info: PeerInfo { is_versioned: response.is_versioned },
             kv: response.kv,
             can_withdraw: response.can_withdraw,
+            damaged: response.damaged,
             ticket: response.ticket,
             received_at: catalog.coordinator().context().clock.monotonic(),
         });

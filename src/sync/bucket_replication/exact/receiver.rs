@@ -7,17 +7,19 @@ use bytes::Bytes;
 use http::StatusCode;
 use prometheus::IntCounterVec;
 
+use quorate_base::codec::Crc32c;
 use quorate_base::env::metrics;
 use quorate_base::types::Key;
 use quorate_catalog::{
-    BodySource, ByteStream, Catalog, CatalogError, ENTRY_BYTES_MAX, EntryOutcome, ReceivedEntry,
-    ReplicaData, ReplicaError, ReplicaOutcome, ReplicaSender,
+    BodySource, ByteStream, Catalog, CatalogError, ENTRY_BYTES_MAX, EntryOutcome, ObjectRecord,
+    ReadCheck, ReceivedEntry, ReplicaData, ReplicaError, ReplicaOutcome, ReplicaReceiver,
+    ReplicaSender,
 };
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::ChangeSource;
 
 use super::frame::{FrameReader, RequestToken, encode_response};
-use super::messages::{DataLocation, Reply, Request, Response};
+use super::messages::{DataLocation, DataRequest, Reply, Request, Response};
 use super::sender::EAGER_BYTES_MAX;
 
 static RECEIVED: LazyLock<IntCounterVec> = LazyLock::new(|| {
@@ -48,6 +50,17 @@ pub enum EntryAccess {
     Denied,
 }
 
+/// An authenticated sender, and its permissions beyond the kind of its request.
+#[derive(Clone, Copy)]
+pub struct SenderAccess<'a> {
+    /// The sender.
+    pub sender: &'a ReplicaSender,
+    /// The permission for key-value entries.
+    pub entries: EntryAccess,
+    /// The permission to read an object, whose data the sender needs to heal its own version.
+    pub may_read: ReadCheck<'a>,
+}
+
 /// Handles one request from an authenticated sender. The caller must have checked that the sender
 /// may make requests of the token's kind in `bucket`. A failure is reported in the response.
 pub async fn receive(
@@ -68,7 +81,23 @@ pub async fn receive(
 pub async fn receive_with_entries(
     catalog: &Catalog,
     bucket: &BucketRecord,
-    sender: (&ReplicaSender, EntryAccess),
+    (sender, entries): (&ReplicaSender, EntryAccess),
+    token: RequestToken,
+    body: ByteStream,
+) -> ExactResponse {
+    let may_read = |_: &ObjectRecord| match sender {
+        ReplicaSender::Site(_) => Ok(()),
+        ReplicaSender::Bucket(_) => Err(ReplicaError::Denied("s3:GetObjectVersion")),
+    };
+    let access = SenderAccess { sender, entries, may_read: &may_read };
+    receive_with_access(catalog, bucket, access, token, body).await
+}
+
+/// Works like [`receive_with_entries`], which lets only sites read objects.
+pub async fn receive_with_access(
+    catalog: &Catalog,
+    bucket: &BucketRecord,
+    sender: SenderAccess<'_>,
     token: RequestToken,
     body: ByteStream,
 ) -> ExactResponse {
@@ -91,11 +120,13 @@ pub async fn receive_with_entries(
     result.iter().for_each(|result| RECEIVED.with_label_values(&[*result]).inc());
     let ticket = catalog.coordinator().context().now();
     let can_withdraw = catalog.supports_withdrawals();
+    let damaged = catalog.supports_data_checks().then(|| catalog.damaged_versions(bucket.id));
     let kv = catalog.kv().supports_replication().then_some(bucket.settings.kv);
     match encode_response(&Response {
         ticket,
         kv,
         can_withdraw,
+        damaged,
         is_versioned: bucket.is_versioned(),
         reply,
     }) {
@@ -123,26 +154,21 @@ const fn classify(error: &ReplicaError) -> (StatusCode, bool) {
 async fn handle(
     catalog: &Catalog,
     bucket: &BucketRecord,
-    (sender, access): (&ReplicaSender, EntryAccess),
+    SenderAccess { sender, entries: access, may_read }: SenderAccess<'_>,
     token: RequestToken,
     body: &mut FrameReader,
 ) -> Result<Reply, ReplicaError> {
     let request = body.read_message(token).await.map_err(CatalogError::from)?;
-    match &request {
-        Request::Apply { change, data: DataLocation::Attached, .. } => {
-            body.expect_data(change.data_length());
-        }
-        Request::Chunk { length, .. } | Request::ApplyEntry { length, .. } => {
-            body.expect_data(*length)
-        }
-        _ => {
-            body.next().await.map_err(CatalogError::from)?;
-            body.verify().map_err(CatalogError::from)?;
-        }
+    if let Some(length) = request.attached_length() {
+        body.expect_data(length);
+    } else {
+        body.next().await.map_err(CatalogError::from)?;
+        body.verify().map_err(CatalogError::from)?;
     }
     let receiver = catalog.replica_receiver(bucket, sender)?;
     Ok(match request {
         Request::Hello => Reply::Done,
+        Request::Data(request) => Box::pin(handle_data(&receiver, request, may_read, body)).await?,
         Request::ApplyEntry { .. } | Request::DigestEntries(_) | Request::InspectEntries { .. }
             if access == EntryAccess::Denied =>
         {
@@ -164,11 +190,7 @@ async fn handle(
             Reply::Inspected(Box::pin(receiver.serve_entry_statuses(&scope, &entries)).await?)
         }
         Request::Apply { change, ticket, data } => {
-            let data = match data {
-                DataLocation::Withheld => ReplicaData::Withheld,
-                DataLocation::Attached => ReplicaData::Attached(body),
-                DataLocation::Staged(upload) => ReplicaData::Staged(upload),
-            };
+            let data = data_at(data, body);
             Reply::Applied(Box::pin(receiver.apply_change(*change, ticket, data)).await?)
         }
         Request::Stage { change, chunk_bytes } => {
@@ -185,6 +207,41 @@ async fn handle(
         Request::Digest(query) => Box::pin(receiver.serve_digests(&query)).await?.into(),
         Request::Inspect { scope, versions } => {
             Reply::Inspected(Box::pin(receiver.serve_statuses(&scope, &versions)).await?)
+        }
+    })
+}
+
+fn data_at(location: DataLocation, body: &mut FrameReader) -> ReplicaData<'_> {
+    match location {
+        DataLocation::Withheld => ReplicaData::Withheld,
+        DataLocation::Attached => ReplicaData::Attached(body),
+        DataLocation::Staged(upload) => ReplicaData::Staged(upload),
+    }
+}
+
+async fn handle_data(
+    receiver: &ReplicaReceiver<'_>,
+    request: DataRequest,
+    may_read: ReadCheck<'_>,
+    frame: &mut FrameReader,
+) -> Result<Reply, ReplicaError> {
+    Ok(match request {
+        DataRequest::Check(query) => {
+            Reply::Checked(Box::pin(receiver.serve_data_check(&query)).await?)
+        }
+        DataRequest::Fetch { body, offset } => {
+            let piece = Box::pin(receiver.serve_body_piece(&body, offset, may_read)).await?;
+            piece.map_or(Reply::NoData, |data| Reply::Piece { crc: Crc32c::of(&data), data })
+        }
+        DataRequest::Stage { body, chunk_bytes } => {
+            let staged = Box::pin(receiver.stage_healing(&body, chunk_bytes)).await?;
+            staged.map_or(Reply::Done, Reply::Staged)
+        }
+        DataRequest::Heal { body, data } => {
+            Box::pin(receiver.heal_body(&body, data_at(data, frame))).await?;
+            // The data of a version that needed no healing has not been read.
+            frame.discard(body.length).await;
+            Reply::Done
         }
     })
 }

@@ -20,7 +20,7 @@ use super::peer::{ExactError, ExactPeer};
 pub(super) const EAGER_BYTES_MAX: u64 = 256 << 10;
 
 /// The maximum number of chunks of one object.
-const CHUNKS_MAX: u16 = 10_000;
+pub(super) const CHUNKS_MAX: u16 = 10_000;
 
 /// The number of chunks of one object that are in flight.
 const CONCURRENT_CHUNKS: usize = 4;

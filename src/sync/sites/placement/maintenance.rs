@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::sync::oneshot;
+use tokio::sync::oneshot::error::TryRecvError;
 
 use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Monotonic, NextStep, Step, TaskHandle, UnixMillis, Worker, log};
-use quorate_base::types::BucketId;
-use quorate_catalog::PurgeCursor;
+use quorate_base::types::{BucketId, ExponentialBackoff};
+use quorate_catalog::{CheckDepth, PurgeCursor};
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Placement, PlacementChange, PlacementMode, Purpose};
 
@@ -29,10 +30,55 @@ const VERIFY_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// The interval between comparisons of a copy that differed or could not be compared.
 const VERIFY_RETRY_INTERVAL: Duration = Duration::from_secs(600);
 
+/// The delays between the attempts of a leaving copy to prove that the home can replace it.
+const PROOF_RETRIES: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_secs(1), Duration::from_secs(30));
+/// The time for which a successful proof allows a copy to leave.
+const PROOF_LIFETIME: Duration = Duration::from_secs(60);
+/// The maximum number of concurrent proofs, each of which makes a home read a whole bucket.
+const PROOFS_MAX: usize = 4;
+
+/// The latest run of [`Placements::prove_redundant`] for one bucket.
+struct Proof {
+    /// The term of the home that is examined.
+    term: u64,
+    retries: u32,
+    started: Monotonic,
+    state: ProofState,
+}
+
+enum ProofState {
+    Running { _task: TaskHandle, result: oneshot::Receiver<Result<(), PlacementError>> },
+    Ended { result: Result<(), PlacementError>, valid_until: Monotonic },
+}
+
+impl Proof {
+    /// Collects the result if the run has ended.
+    fn refresh(&mut self, now: Monotonic) {
+        let ProofState::Running { result, .. } = &mut self.state else { return };
+        let result = match result.try_recv() {
+            Ok(result) => result,
+            Err(TryRecvError::Empty) => return,
+            Err(TryRecvError::Closed) => Err(PlacementError::unavailable("the check was aborted")),
+        };
+        let pause = PROOF_RETRIES
+            .delay(self.retries)
+            .max(now.since(self.started).min(VERIFY_RETRY_INTERVAL));
+        let valid_until = now + if result.is_ok() { PROOF_LIFETIME } else { pause };
+        self.state = ProofState::Ended { result, valid_until };
+    }
+
+    const fn is_running(&self) -> bool {
+        matches!(self.state, ProofState::Running { .. })
+    }
+}
+
 struct Maintenance {
     placements: Arc<Placements>,
     /// The time at which the backfill of each filling copy was first seen to be finished.
     scanned: BTreeMap<(BucketId, String), UnixMillis>,
+    /// The proofs of the copies that this site is removing.
+    proofs: BTreeMap<BucketId, Proof>,
     /// The positions of the running purges.
     purges: BTreeMap<BucketId, PurgeCursor>,
     /// The buckets that were purged, and whose placement does not record that yet.
@@ -46,14 +92,15 @@ struct Maintenance {
 impl Placements {
     pub(super) fn maintenance_worker(self: &Arc<Self>) -> Worker {
         let step: Step<Maintenance> = |maintenance| maintenance.step().map(Some).boxed();
-        let (scanned, purges, purged, attempts, comparison) = <_>::default();
+        let (scanned, proofs, purges, purged, attempts, comparison) = <_>::default();
         let placements = Arc::clone(self);
-        let state = Maintenance { placements, scanned, purges, purged, attempts, comparison };
+        let state =
+            Maintenance { placements, scanned, proofs, purges, purged, attempts, comparison };
         Worker::new("bucket placements", NextStep::after(INTERVAL), state, step)
     }
 
     /// Returns whether this node is the first member that appears to be up.
-    fn is_first_member(&self) -> bool {
+    pub(super) fn is_first_member(&self) -> bool {
         let coordinator = self.catalog.coordinator();
         let me = coordinator.context().node;
         coordinator.layout().is_ok_and(|layout| {
@@ -94,9 +141,11 @@ impl Maintenance {
         let registry = placements.catalog.registry();
         let is_responsible = || placements.is_first_member() && registry.unready().is_none();
         let Some(local) = placements.sites.local().filter(|_| is_responsible()) else {
+            self.proofs.clear();
             return NextStep::after(INTERVAL);
         };
-        let mut result = Ok(());
+        let (mut result, now) = (Ok(()), placements.clock().monotonic());
+        self.proofs.values_mut().for_each(|proof| proof.refresh(now));
         for bucket in &*placements.watched.get(registry) {
             let Some(placement) = bucket.settings.placement.as_deref() else { continue };
             // The freeze of an interrupted move can outlast the former home's copy.
@@ -113,6 +162,7 @@ impl Maintenance {
             .retain(|(id, site), _| placement(id).is_some_and(|it| it.filling.contains(site)));
         self.attempts
             .retain(|(id, site), _| placement(id).is_some_and(|it| it.copies.contains(site)));
+        self.proofs.retain(|id, _| placement(id).is_some_and(|it| it.leaving.contains(&local)));
         let is_dropping =
             |id: &BucketId| placement(id).is_some_and(|it| it.dropping.contains(&local));
         self.purges.retain(|id, _| is_dropping(id));
@@ -155,9 +205,8 @@ impl Maintenance {
             return Ok(has_delivered.then_some(PlacementChange::Rejoined(site)));
         }
         if placement.leaving.contains(local) {
-            let has_delivered =
-                placements.has_delivered(bucket, |it, _| it != Purpose::Import).await?;
-            return Ok(has_delivered.then_some(PlacementChange::Left(site)));
+            let may_leave = Box::pin(self.may_leave(bucket, placement)).await?;
+            return Ok(may_leave.then_some(PlacementChange::Left(site)));
         }
         if placement.dropping.contains(local) {
             return Ok(Box::pin(self.purge(bucket))
@@ -172,6 +221,43 @@ impl Maintenance {
             }
         }
         Ok(None)
+    }
+
+    /// Returns whether this site has delivered its changes, and has just proven its copy redundant.
+    async fn may_leave(
+        &mut self,
+        bucket: &BucketRecord,
+        placement: &Placement,
+    ) -> Result<bool, PlacementError> {
+        let (placements, term) = (Arc::clone(&self.placements), placement.term);
+        let now = placements.clock().monotonic();
+        self.proofs.retain(|id, proof| *id != bucket.id || proof.term == term);
+        let proof = self.proofs.get(&bucket.id);
+        let retries = proof.map_or(0, |it| it.retries.saturating_add(1));
+        let is_proven = match proof.map(|it| &it.state) {
+            Some(ProofState::Running { .. }) => return Ok(false),
+            Some(ProofState::Ended { result, valid_until }) if now < *valid_until => {
+                let kept =
+                    |error| PlacementError::unavailable(format!("the copy is kept: {error}"));
+                result.clone().map(|()| true).map_err(kept)?
+            }
+            _ if self.proofs.values().filter(|it| it.is_running()).count() >= PROOFS_MAX => {
+                return Ok(false);
+            }
+            _ => false,
+        };
+        if !placements.has_delivered(bucket, |it, _| it != Purpose::Import).await? {
+            return Ok(false);
+        }
+        if is_proven {
+            return Ok(placements.placed(bucket.name.as_str())?.1.term == term);
+        }
+        let (name, (done, result)) = (bucket.name.to_string(), oneshot::channel());
+        let work = async move { drop(done.send(placements.prove_redundant(&name).await)) };
+        let tasks = &self.placements.catalog.coordinator().context().tasks;
+        let state = ProofState::Running { _task: tasks.spawn("copy proof", work.boxed()), result };
+        self.proofs.insert(bucket.id, Proof { term, retries, started: now, state });
+        Ok(false)
     }
 
     /// Returns whether `site` has received everything that the backfill queued.
@@ -236,7 +322,9 @@ impl Maintenance {
         let repair = if is_active { Repair::BothWays } else { Repair::FromHome };
         let (name, (running, ended)) = (bucket.name.to_string(), oneshot::channel());
         let task = async move {
-            if let Err(error) = placements.verify_copy(&name, &site, repair).await {
+            if let Err(error) =
+                placements.verify_copy(&name, &site, repair, CheckDepth::Index).await
+            {
                 log::warn!(bucket = name, site, %error, "comparison of a copy failed");
             }
             drop(ended);

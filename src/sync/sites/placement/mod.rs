@@ -5,7 +5,8 @@
 //! 1. Routing is only an optimization for writes. The catalog rejects a write that the local
 //!    placement does not permit, so a stale route costs a retry and never causes a second writer.
 //! 2. A planned switch changes the home only after the frozen home has delivered every change.
-//! 3. A copy deletes its objects only after it has delivered all of its own changes.
+//! 3. A copy deletes its objects only after it has delivered all of its own changes, and the home has
+//!    read all of its data.
 //! 4. A site accepts a state of a later term only after it has delivered its own write of that key.
 //!
 //! # Failure cases
@@ -19,8 +20,10 @@
 mod backup_status;
 mod conflicts;
 mod entries;
+mod evidence;
 mod failover;
 mod freezes;
+mod healer;
 mod jobs;
 mod lag;
 mod maintenance;
@@ -125,7 +128,7 @@ pub struct Placements {
     freezes: freezes::Freezes,
     switches: jobs::Jobs<()>,
     failovers: jobs::Jobs<FailoverReport>,
-    verifications: jobs::Jobs<Vec<CopyComparison>>,
+    verifications: jobs::Jobs<CopiesReport>,
     /// The permits for the comparisons that run on this node.
     comparisons: Semaphore,
 }

@@ -70,6 +70,9 @@ pub(super) struct StatusReport {
     pub(super) is_complete: bool,
     /// The terms of the buckets whose failed home has not rejoined.
     failed_over: BTreeMap<String, u64>,
+    /// The number of unreadable versions in each bucket that has any.
+    #[serde(default)]
+    pub(super) damaged: BTreeMap<String, u64>,
     /// Whether the site holds writes that were set aside.
     has_conflicts: bool,
     /// Whether the site's release can receive key-value entries.
@@ -253,6 +256,10 @@ impl Placements {
             let placement = bucket.settings.placement.as_deref()?;
             (!placement.failed.is_empty()).then(|| (bucket.name.to_string(), placement.term))
         });
+        let damaged = watched.iter().filter_map(|bucket| {
+            let versions = self.catalog.damaged_versions(bucket.id);
+            (versions > 0).then(|| (bucket.name.to_string(), versions))
+        });
         let report = StatusReport {
             time,
             age: Duration::ZERO,
@@ -260,6 +267,7 @@ impl Placements {
             used: (self.usage)(),
             backlogs,
             is_complete: counted.unresponsive.is_empty(),
+            damaged: damaged.collect(),
             failed_over: failed_over.collect(),
             has_conflicts: self.monitor.has_conflicts.load(Ordering::Relaxed),
             accepts_entries: self.catalog.kv().supports_replication(),

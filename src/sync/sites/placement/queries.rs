@@ -14,6 +14,7 @@ use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Freeze, Purpose};
 
 use super::conflicts::ConflictAction;
+use super::evidence::CheckQuery;
 use super::verify::CompareQuery;
 use super::{PlacementError, Placements};
 
@@ -27,6 +28,10 @@ const ABORT_UPLOADS: &str = "placement-abort-uploads";
 const HAS_UPLOAD: &str = "placement-has-upload";
 /// The route that serves a [`CompareQuery`].
 pub(super) const COMPARE: &str = "placement-compare";
+/// The route that serves a [`CheckQuery`].
+pub(super) const CHECK_DATA: &str = "placement-check-data";
+/// The route that returns one of the given buckets that has lost data.
+pub(super) const FIND_DAMAGE: &str = "placement-find-damage";
 /// The route that lists or deletes the conflicts of a site.
 pub(super) const CONFLICTS: &str = "placement-conflicts";
 
@@ -67,6 +72,13 @@ impl Placements {
         self.serve(COMPARE, |this, query: CompareQuery| async move {
             this.compare_locally(query).await
         });
+        self.serve(CHECK_DATA, |this, query: CheckQuery| async move {
+            this.check_data_locally(query).await
+        });
+        self.serve(
+            FIND_DAMAGE,
+            |this, names: Vec<String>| async move { this.find_damage(names).await },
+        );
         self.serve(CONFLICTS, |this, action: ConflictAction| async move {
             this.local_conflicts(action).await
         });

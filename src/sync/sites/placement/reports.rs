@@ -167,7 +167,8 @@ fn copy_status(
         false if placement.filling.contains(site) => CopyState::Filling,
         false => CopyState::Removing,
     };
-    let damaged = 0;
+    let damaged = reports.current(site).and_then(|it| it.damaged.get(bucket.name.as_str()));
+    let damaged = damaged.copied().unwrap_or(0);
     // Programs that do not know the condition rely on the error.
     let damage = (damaged > 0)
         .then(|| format!("site '{site}' has lost the data of {}", counted(damaged, "version")));

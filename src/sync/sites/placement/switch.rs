@@ -200,6 +200,10 @@ impl Switch {
             }
             self.pause(deadline).await?;
         }
+        self.phase.set(format!("checking and healing the data at site '{to}'"));
+        if let Some(obstacle) = placements.heal_next_home(&self.name, to, self.kind).await? {
+            return Err(self.refusal(obstacle));
+        }
         if self.request.compare_first {
             self.await_backlog(writers(&self.placement()?, to)).await?;
             self.compare().await?;

@@ -7,11 +7,15 @@ use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 
 use super::lag::HomeView;
-use crate::bucket_replication::exact::{CompareOptions, DifferenceKind, compare};
+use crate::bucket_replication::exact::{
+    CompareOptions, DataOptions, DataReport, DifferenceKind, OLDER_RELEASE, compare,
+};
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
-use quorate_registry::settings::{PlacementChange, Purpose};
+use quorate_catalog::CheckDepth;
+use quorate_registry::settings::{Placement, PlacementChange, Purpose};
 
+use super::evidence::CheckQuery;
 use super::jobs::{Phase, Progress};
 use super::queries::COMPARE;
 use super::{PlacementError, Placements};
@@ -27,9 +31,13 @@ const COMPARE_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VerifyCopiesRequest {
-    /// Whether each site sends the versions that the other site lacks or stores differently.
+    /// Whether each site sends the versions that the other site lacks, stores differently or cannot
+    /// read.
     #[serde(default)]
     pub repair: bool,
+    /// Whether both sides read all of their data, instead of only the indexes of their disks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deep: bool,
 }
 
 /// A version on which a copy and the home disagree.
@@ -55,16 +63,19 @@ pub struct CopyComparison {
     pub versions: u64,
     /// The number of versions that were skipped because a change of them is on its way.
     pub pending: u64,
-    /// The number of keys that differ.
+    /// The number of keys that differ, plus the number of damaged versions.
     pub differing_keys: u64,
     /// The number of versions that were queued for a repair.
     pub queued: u64,
     /// The first 100 differences.
     pub differences: Vec<DifferingKey>,
+    /// The check of the data; `null` if one of the sites runs an older release.
+    #[serde(default)]
+    pub data: Option<DataReport>,
 }
 
 /// The progress or result of comparing a bucket's copies.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopiesReport {
     /// The bucket name.
     pub bucket: String,
@@ -74,6 +85,9 @@ pub struct CopiesReport {
     pub phase: String,
     /// The results, once the comparisons have finished.
     pub copies: Vec<CopyComparison>,
+    /// The reason for each copy that was not compared.
+    #[serde(default)]
+    pub unverified: Vec<String>,
 }
 
 /// The sites that send their version of a key that differs.
@@ -92,6 +106,19 @@ pub(super) struct CompareQuery {
     repair: bool,
 }
 
+/// Returns the reason why the copy at `site` cannot be compared with the home, if any.
+fn obstacle_to_comparison(placement: &Placement, site: &str) -> Option<&'static str> {
+    // The removal of such a copy waits for a repair of the home.
+    let differs = placement.verified.get(site).is_some_and(|it| it.differences > 0);
+    [
+        (placement.failed.contains_key(site), "has not delivered its writes since its failover"),
+        (placement.filling.contains(site), "is still receiving the existing objects"),
+        (placement.leaving.contains(site) && !differs, "is removing its copy"),
+    ]
+    .into_iter()
+    .find_map(|(applies, obstacle)| applies.then_some(obstacle))
+}
+
 impl Placements {
     /// Starts or continues the comparison of a bucket's copies, and waits a few seconds for it.
     ///
@@ -104,34 +131,50 @@ impl Placements {
         request: VerifyCopiesRequest,
     ) -> Result<CopiesReport, PlacementError> {
         let repair = if request.repair { Repair::BothWays } else { Repair::Nothing };
+        let depth = if request.deep { CheckDepth::Bytes } else { CheckDepth::Index };
         let (this, bucket) = (Arc::clone(self), name.to_owned());
-        let start = |phase| async move { this.verify_all(&bucket, repair, &phase).await }.boxed();
-        let (context, job) = (self.catalog.coordinator().context(), format!("{name} {repair:?}"));
-        let (finished, phase, copies) = match self.verifications.run(context, job, start).await? {
-            Progress::Running(phase) => (false, phase, Vec::new()),
-            Progress::Finished(copies) => (true, String::new(), copies),
-        };
-        Ok(CopiesReport { bucket: name.to_owned(), finished, phase, copies })
+        let start =
+            |phase| async move { this.verify_all(&bucket, repair, depth, &phase).await }.boxed();
+        let (context, job) = (self.catalog.coordinator().context(), format!("{name} {request:?}"));
+        Ok(match self.verifications.run(context, job, start).await? {
+            Progress::Running(phase) => {
+                CopiesReport { bucket: name.to_owned(), phase, ..<_>::default() }
+            }
+            Progress::Finished(report) => report,
+        })
     }
 
     async fn verify_all(
         &self,
         name: &str,
         repair: Repair,
+        depth: CheckDepth,
         phase: &Phase,
-    ) -> Result<Vec<CopyComparison>, PlacementError> {
-        let (placement, mut results) = (self.placed(name)?.1, Vec::new());
-        for site in placement.copies.iter().filter(|site| placement.has_usable_copy(site)) {
+    ) -> Result<CopiesReport, PlacementError> {
+        let placement = self.placed(name)?.1;
+        let mut report = CopiesReport { bucket: name.to_owned(), finished: true, ..<_>::default() };
+        let mut failure = None;
+        for site in &placement.copies {
+            if let Some(obstacle) = obstacle_to_comparison(&placement, site) {
+                report.unverified.push(format!("site '{site}' {obstacle}"));
+                continue;
+            }
             phase.set(format!("comparing sites '{}' and '{site}'", placement.home));
-            results.push(self.verify_copy(name, site, repair).await?);
+            match Box::pin(self.verify_copy(name, site, repair, depth)).await {
+                Ok(comparison) => report.copies.push(comparison),
+                // The remaining copies may still be able to heal the home.
+                Err(error) => failure = failure.or(Some(error)),
+            }
         }
-        if results.is_empty() {
+        failure.map_or(Ok(()), Err)?;
+        if report.copies.is_empty() {
+            report.unverified.push("see 'quorate site buckets'".to_owned());
             return Err(PlacementError::Refused(format!(
-                "cannot verify bucket '{name}', because it has no complete copy; see 'quorate site \
-                 buckets'"
+                "cannot verify bucket '{name}', because it has no complete copy; {}",
+                report.unverified.join("; ")
             )));
         }
-        Ok(results)
+        Ok(report)
     }
 
     /// Compares one copy with the home, and records the result in the placement.
@@ -140,17 +183,36 @@ impl Placements {
         name: &str,
         site: &str,
         repair: Repair,
+        depth: CheckDepth,
     ) -> Result<CopyComparison, PlacementError> {
         self.require_one_home(name, site).await?;
-        let home = self.placed(name)?.1.home;
+        let (home, earlier) = (self.placed(name)?.1.home, self.last_checked(name, site));
         let mut result = self.compare_at(&home, name, site, repair).await?;
         if repair == Repair::BothWays && result.differing_keys > 0 {
             result.queued += self.compare_at(site, name, &home, repair).await?.queued;
         }
-        let (checked, differences) = (UnixMillis(result.started_unix_ms), result.differing_keys);
+        let options = DataOptions { depth, only: None, heals: repair != Repair::Nothing };
+        let query = CheckQuery { bucket: name.to_owned(), peer: site.to_owned(), options };
+        result.data = self.check_data_at(&home, &query).await?;
+        match &result.data {
+            Some(data) => result.differing_keys += data.damaged,
+            None if depth == CheckDepth::Bytes => {
+                return Err(PlacementError::Refused(OLDER_RELEASE.to_owned()));
+            }
+            None => {}
+        }
+        let (checked, differences) =
+            (UnixMillis(result.started_unix_ms).max(earlier), result.differing_keys);
         let change = PlacementChange::Verified { site: site.to_owned(), checked, differences };
         self.change(name, &change, &[]).await?;
         Ok(result)
+    }
+
+    /// Returns the time of the recorded comparison, which a site with a faster clock may have made.
+    /// The placement ignores a result with an earlier time.
+    pub(super) fn last_checked(&self, name: &str, site: &str) -> UnixMillis {
+        let recorded = self.placed(name).ok().and_then(|(_, it)| it.verified.get(site).copied());
+        recorded.map_or(UnixMillis(0), |it| it.checked)
     }
 
     /// Fails if the home, `copy` or another responding site of the bucket assumes another home or
@@ -218,6 +280,8 @@ impl Placements {
         let (bucket, _) = self.placed(&name)?;
         let subscription = bucket.settings.subscriptions.find(Purpose::Site, &site);
         let subscription = subscription.ok_or_else(|| failure(&"the site has no copy"))?;
+        // A restored copy has versions that clients have deleted since.
+        let repair = repair && self.sites.stale_until(&bucket).is_none();
         let options =
             CompareOptions { repair, listed_max: LISTED_MAX, ..CompareOptions::default() };
         let peer = self.peer(&bucket, &site);
@@ -241,6 +305,7 @@ impl Placements {
             differing_keys: result.differing_keys,
             queued: result.queued,
             differences: differences.collect(),
+            data: None,
         })
     }
 }

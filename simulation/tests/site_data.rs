@@ -1,0 +1,434 @@
+//! Lost data at a site or in a backup: its report, its healing, and the copies that must outlive it.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use http::Method;
+use serde_json::{Value, json};
+
+use quorate_blob::BlobRepairSettings;
+use quorate_catalog::{
+    CatalogLimits, CheckDepth, DataQuery, DigestScope, ReplicaData, ReplicaRights, ReplicaSender,
+};
+use quorate_network::client::HttpResponse;
+use quorate_network::client::s3::S3Request;
+use quorate_node::config::Config;
+use quorate_registry::identities::Secret;
+use quorate_registry::{RemoteBucket, Target};
+use quorate_simulation::body::ReadyBody;
+use quorate_simulation::cluster::ClusterOptions;
+use quorate_simulation::entropy::Seed;
+use quorate_simulation::scenario::packs::keys_of_one_shard;
+use quorate_simulation::sites::{ACCESS_KEY, Deployment, REGION, SECRET_KEY, Site};
+use quorate_simulation::world::{WorldOptions, simulate};
+use quorate_store::Family;
+use quorate_sync::sites::{
+    CopyComparison, CopyCondition, CopyStatus, Removal, SetPlacementRequest, SwitchKind,
+    SwitchRequest, VerifyCopiesRequest,
+};
+
+const BUCKET: &str = "data";
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// Sizes that are stored inline, as one small extent and as a streamed extent.
+const SIZES: [usize; 3] = [100, 2_000, 9_000];
+const DEEP: VerifyCopiesRequest = VerifyCopiesRequest { repair: false, deep: true };
+const REPAIR: VerifyCopiesRequest = VerifyCopiesRequest { repair: true, deep: false };
+
+/// The clusters `east` and `west`, and the versions that were written to `east`.
+struct Pair {
+    all: Deployment,
+    /// The key, the data and the response to a HEAD of each version.
+    versions: Vec<(String, Bytes, HttpResponse)>,
+}
+
+fn one_node() -> ClusterOptions {
+    let upkeep = BlobRepairSettings { scrub_interval: Duration::ZERO, ..<_>::default() };
+    ClusterOptions { nodes: 1, partitions: 8, upkeep, ..ClusterOptions::default() }
+}
+
+fn with_pair(west: ClusterOptions, test: impl AsyncFnOnce(&mut Pair, [&Site; 2]) -> Result<()>) {
+    let run = async move {
+        let (clusters, mut config) = ([("east", one_node()), ("west", west)], Config::default());
+        config.packing.age = Duration::from_secs(4);
+        let all = Deployment::start(Seed(1), &clusters, (&config, WorldOptions::default())).await?;
+        let (sites, mut pair) = (all.clusters.clone(), Pair { all, versions: Vec::new() });
+        let result = Box::pin(test(&mut pair, [&sites[0], &sites[1]])).await;
+        assert_eq!(pair.all.shut_down(), Vec::<String>::new());
+        result
+    };
+    simulate(Box::pin(run)).unwrap().unwrap();
+}
+
+async fn send(site: &Site, request: S3Request) -> Result<HttpResponse> {
+    Box::pin(site.client(0).s3_ok(BUCKET, request)).await
+}
+
+fn locked_bucket() -> S3Request {
+    S3Request::bucket(Method::PUT).header("x-amz-bucket-object-lock-enabled", "true")
+}
+
+/// Returns a request with the encryption that the start of the key names.
+fn request(method: Method, key: &str) -> S3Request {
+    let (is_put, request) = (method == Method::PUT, S3Request::new(method, key));
+    let name = "x-amz-server-side-encryption";
+    match key.split('/').next() {
+        Some(algorithm @ ("AES256" | "aws:kms")) if is_put => request.header(name, algorithm),
+        Some("customer") => request
+            .header(&format!("{name}-customer-algorithm"), "AES256")
+            .header(&format!("{name}-customer-key"), "a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s=")
+            .header(&format!("{name}-customer-key-md5"), "mT2HRsMGJ5IX5C+0rreZ8Q=="),
+        _ => request,
+    }
+}
+
+fn keys_of_all_kinds() -> Vec<(String, usize)> {
+    let kinds = ["plain", "AES256", "aws:kms", "customer"];
+    kinds.iter().flat_map(|kind| SIZES.map(|size| (format!("{kind}/{size}"), size))).collect()
+}
+
+async fn set_copies(site: &Site, copies: &[&str]) -> Result<()> {
+    let copies = Some(copies.iter().map(ToString::to_string).collect());
+    let request = SetPlacementRequest { copies, mode: None, stale_reads: Some(true) };
+    Box::pin(site.node()?.placements().configure_placement(BUCKET, request)).await?;
+    Ok(())
+}
+
+async fn copy_status(site: &Site) -> Result<Option<CopyStatus>> {
+    Ok(Box::pin(site.node()?.placements().show_placement(BUCKET)).await?.copies.pop())
+}
+
+async fn verify(site: &Site, request: VerifyCopiesRequest) -> Result<CopyComparison> {
+    loop {
+        let mut report = site.node()?.placements().verify_copies(BUCKET, request).await?;
+        if let Some(comparison) = report.copies.pop() {
+            return Ok(comparison);
+        }
+    }
+}
+
+impl Pair {
+    async fn sleep(&self, seconds: u64) {
+        self.all.time.sleep(Duration::from_secs(seconds)).await;
+    }
+
+    async fn create_copy(&self, bucket: S3Request) -> Result<()> {
+        Box::pin(self.all.join(2)).await?;
+        send(&self.all.clusters[0], bucket).await?;
+        set_copies(&self.all.clusters[0], &["west"]).await?;
+        self.await_copy(Some(CopyCondition::Ready)).await
+    }
+
+    async fn create_backup(&self) -> Result<()> {
+        Box::pin(self.all.join(1)).await?;
+        for site in &self.all.clusters {
+            send(site, locked_bucket()).await?;
+        }
+        let s3 = RemoteBucket {
+            bucket: BUCKET.to_owned(),
+            region: REGION.to_owned(),
+            access_key_id: ACCESS_KEY.to_owned(),
+            secret_access_key: Secret(SECRET_KEY.to_owned()),
+        };
+        let target =
+            Target { s3: Some(s3), ..Target::new("backup", "https://west-1".parse().unwrap()) };
+        let east = &self.all.clusters[0];
+        east.command(|node| async move { node.registry().add_target(target).await }).await?;
+        let rules = "<ReplicationConfiguration><Rule><Status>Enabled</Status><Priority>1</Priority>\
+                     <Filter></Filter><DeleteMarkerReplication><Status>Enabled</Status>\
+                     </DeleteMarkerReplication><Destination><Bucket>arn:aws:s3:::backup</Bucket>\
+                     </Destination></Rule></ReplicationConfiguration>";
+        send(east, S3Request::bucket(Method::PUT).query("replication", "").bytes(rules)).await?;
+        Ok(())
+    }
+
+    async fn await_copy(&self, expected: Option<CopyCondition>) -> Result<()> {
+        let check = async || {
+            let status = copy_status(&self.all.clusters[0]).await?;
+            ensure!(status.as_ref().map(|it| it.condition) == expected, "{expected:?}: {status:?}");
+            Ok(())
+        };
+        self.all.eventually(TIMEOUT, check).await
+    }
+
+    async fn remember(&mut self, key: &str, data: Bytes) -> Result<()> {
+        let head = send(&self.all.clusters[0], request(Method::HEAD, key)).await?;
+        self.versions.push((key.to_owned(), data, head));
+        Ok(())
+    }
+
+    /// Writes a version with a legal hold.
+    async fn put(&mut self, key: &str, size: usize) -> Result<()> {
+        let data = Bytes::from(format!("<{:02}>", self.versions.len()).repeat(size / 4));
+        let put = request(Method::PUT, key).header("x-amz-object-lock-legal-hold", "ON");
+        send(&self.all.clusters[0], put.bytes(data.clone())).await?;
+        self.remember(key, data).await
+    }
+
+    /// Writes a noncurrent and a current version of each kind.
+    async fn put_all_kinds(&mut self) -> Result<()> {
+        for (key, size) in [keys_of_all_kinds(), keys_of_all_kinds()].concat() {
+            self.put(&key, size).await?;
+        }
+        self.sleep(5).await;
+        Ok(())
+    }
+
+    /// Checks that `site` itself serves every version as it was written.
+    async fn check(&self, site: &Site) -> Result<()> {
+        for (key, data, head) in &self.versions {
+            let version = head.header("x-amz-version-id");
+            let get = request(Method::GET, key).optional_query("versionId", version.as_deref());
+            let read = send(site, get).await;
+            let problem = read.as_ref().err().map(ToString::to_string);
+            let is_intact = read.as_ref().is_ok_and(|it| it.body == *data);
+            ensure!(is_intact, "a version is lost at {}: {key}: {problem:?}", site.name);
+            let read = read?;
+            for name in [
+                "etag",
+                "last-modified",
+                "x-amz-object-lock-legal-hold",
+                "x-amz-server-side-encryption",
+                "x-quorate-served-by",
+            ] {
+                assert_eq!(read.header(name), head.header(name), "{name} of {key}");
+            }
+        }
+        Ok(())
+    }
+
+    async fn lose_segments(&self, site: &Site) {
+        let members = site.cluster.members();
+        site.kill();
+        for node in members {
+            site.cluster.segment_files(node).iter().for_each(|(disk, name)| disk.lose(name));
+        }
+        site.start();
+        self.sleep(8).await;
+    }
+
+    /// Replaces or removes each row of a family on a site's only node.
+    async fn edit_rows(&self, site: &Site, family: Family, value: Option<&'static [u8]>) {
+        let node = site.cluster.members()[0];
+        let rows = site.cluster.rows(node).into_iter().filter_map(|(key, stored)| {
+            let stored = if key.0 == family { Bytes::from_static(value?) } else { stored };
+            Some((key, stored))
+        });
+        site.cluster.put_back(node, rows.collect());
+        site.start();
+        self.sleep(8).await;
+    }
+}
+
+/// Flips a bit in the first version that was written, which no node notices before it reads it.
+fn rot(site: &Site) {
+    for (disk, name) in site.cluster.segment_files(site.cluster.members()[0]) {
+        if let Some(position) = disk.bytes(&name).windows(8).position(|it| it == b"<00><00>") {
+            return disk.flip_bit(&name, position, 0);
+        }
+    }
+    panic!("{} does not store the version", site.name);
+}
+
+#[test]
+fn sites_report_lost_data_and_heal_each_other() {
+    with_pair(one_node(), async |pair, [east, west]| {
+        pair.create_copy(locked_bucket()).await?;
+        pair.put_all_kinds().await?;
+
+        pair.lose_segments(west).await;
+        pair.await_copy(Some(CopyCondition::Damaged)).await?;
+        pair.await_copy(Some(CopyCondition::Ready)).await?;
+        pair.check(west).await?;
+
+        pair.lose_segments(east).await;
+        assert_eq!(verify(west, VerifyCopiesRequest::default()).await?.differing_keys, 16);
+        let repaired = verify(west, REPAIR).await?;
+        assert_eq!(repaired.differing_keys, 0, "{repaired:?}");
+        pair.check(east).await
+    });
+}
+
+#[test]
+fn source_and_backup_heal_each_other() {
+    with_pair(one_node(), async |pair, [east, west]| {
+        pair.create_backup().await?;
+        pair.put_all_kinds().await?;
+
+        for site in [west, east] {
+            pair.lose_segments(site).await;
+            assert!(pair.check(site).await.is_err());
+            pair.all.eventually(TIMEOUT, async || pair.check(site).await).await?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn appended_and_inline_bodies_are_healed() {
+    with_pair(one_node(), async |pair, [east, west]| {
+        pair.create_copy(S3Request::bucket(Method::PUT)).await?;
+        for (key, size) in keys_of_all_kinds() {
+            let (first, second) = ("a".repeat(size), "b".repeat(size));
+            send(east, request(Method::PUT, &key).bytes(first.clone())).await?;
+            let append =
+                request(Method::PUT, &key).header("x-amz-write-offset-bytes", size.to_string());
+            send(east, append.bytes(second.clone())).await?;
+            pair.remember(&key, (first + &second).into()).await?;
+        }
+        pair.sleep(5).await;
+
+        for site in [east, west] {
+            pair.lose_segments(site).await;
+            pair.edit_rows(site, Family::Inline, Some(b"rotten")).await;
+            let data = verify(east, VerifyCopiesRequest { deep: true, ..REPAIR }).await?.data;
+
+            assert_eq!(data.as_ref().map(|it| (it.healed, it.damaged)), Some((12, 0)), "{data:?}");
+            pair.check(site).await?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn packed_and_erasure_coded_bodies_are_healed() {
+    let (code, limits) = ("2+1".parse().ok(), CatalogLimits::default());
+    with_pair(
+        ClusterOptions { nodes: 3, code, limits, ..one_node() },
+        async |pair, [east, west]| {
+            pair.create_copy(locked_bucket()).await?;
+            let keys = keys_of_one_shard(17);
+            for (index, key) in keys.iter().enumerate() {
+                pair.put(key.as_str(), if index == 0 { 2_200_000 } else { 64 << 10 }).await?;
+            }
+            let are_coded = async || {
+                let node = west.node()?;
+                let bucket = node.registry().bucket(BUCKET).unwrap();
+                for key in &keys[..2] {
+                    let body = Box::pin(node.catalog.kept_body(&bucket, key)).await?;
+                    ensure!(body.extents[0].extent.code.is_some(), "{key:?} is not erasure-coded");
+                }
+                Ok(())
+            };
+            pair.all.eventually(TIMEOUT, are_coded).await?;
+
+            for site in [east, west] {
+                pair.lose_segments(site).await;
+                let data = verify(east, REPAIR).await?.data;
+
+                assert_eq!(
+                    data.as_ref().map(|it| (it.healed, it.damaged)),
+                    Some((17, 0)),
+                    "{data:?}"
+                );
+                pair.check(site).await?;
+            }
+            Ok(())
+        },
+    );
+}
+
+#[test]
+fn only_a_deep_verification_finds_unnoticed_corruption() {
+    with_pair(one_node(), async |pair, [east, west]| {
+        pair.create_copy(locked_bucket()).await?;
+        pair.put("key", 9_000).await?;
+        pair.sleep(3).await;
+        rot(west);
+
+        assert_eq!(verify(east, VerifyCopiesRequest::default()).await?.differing_keys, 0);
+        let found: Value = serde_json::to_value(verify(east, DEEP).await?.data)?;
+
+        let version = pair.versions[0].2.header("x-amz-version-id");
+        let expected = json!([{"key": "key", "version_id": version, "side": "destination"}]);
+        assert_eq!(found["versions"], expected);
+        Ok(())
+    });
+}
+
+#[test]
+fn move_deletes_nothing_that_the_new_home_has_not_read() {
+    with_pair(one_node(), async |pair, [east, west]| {
+        pair.create_copy(locked_bucket()).await?;
+        pair.put("key", 9_000).await?;
+        pair.sleep(3).await;
+        rot(west);
+
+        let (node, to) = (east.node()?, SwitchRequest { to: "west".to_owned(), ..<_>::default() });
+        let start = || node.placements().switch_home(BUCKET, SwitchKind::Move, to.clone());
+        while !Box::pin(start()).await?.finished {}
+        pair.await_copy(None).await?;
+
+        pair.check(west).await
+    });
+}
+
+#[test]
+fn copy_stays_until_the_home_has_its_versions() {
+    with_pair(one_node(), async |pair, [east, _]| {
+        pair.create_copy(S3Request::bucket(Method::PUT)).await?;
+        send(east, request(Method::PUT, "key").bytes("data")).await?;
+        pair.remember("key", "data".into()).await?;
+        pair.sleep(3).await;
+        pair.edit_rows(east, Family::Objects, None).await;
+
+        set_copies(east, &[]).await?;
+        pair.sleep(20).await;
+        let differences = copy_status(east).await?.map(|it| it.differences);
+        assert_eq!(differences, Some(1), "the only copy is deleted");
+
+        verify(east, REPAIR).await?;
+        pair.await_copy(None).await?;
+        pair.check(east).await
+    });
+}
+
+#[test]
+fn site_is_not_removed_while_the_home_needs_its_data() {
+    with_pair(one_node(), async |pair, [east, _]| {
+        pair.create_copy(locked_bucket()).await?;
+        pair.put("key", 9_000).await?;
+        pair.sleep(3).await;
+        pair.lose_segments(east).await;
+        let node = east.node()?;
+
+        let refusal = Box::pin(node.sites().remove("west", Removal::DropCopies)).await;
+        assert!(
+            format!("{refusal:?}").contains("has lost data"),
+            "the copy is dropped: {refusal:?}"
+        );
+
+        verify(east, REPAIR).await?;
+        Box::pin(node.sites().remove("west", Removal::DropCopies)).await?;
+        pair.check(east).await
+    });
+}
+
+#[test]
+fn client_cannot_change_a_locked_version_by_healing_it() {
+    with_pair(one_node(), async |pair, [_, west]| {
+        pair.create_backup().await?;
+        pair.put("key", 2_000).await?;
+        pair.sleep(3).await;
+        rot(west);
+        let node = west.node()?;
+        let bucket = node.registry().bucket(BUCKET).unwrap();
+        let scope = DigestScope { prefix: String::new(), rules: None };
+        let query = DataQuery { scope, depth: CheckDepth::Bytes, cursor: <_>::default() };
+        let page = Box::pin(node.catalog.find_damaged_bodies(&bucket, &query)).await?;
+        let (body, key) = (&page.damaged[0], Some(page.damaged[0].key.clone()));
+        let sender = ReplicaSender::Bucket(ReplicaRights { key, ..<_>::default() });
+        let receiver = node.catalog.replica_receiver(&bucket, &sender)?;
+        let heal = async |data: Bytes| {
+            let mut source = ReadyBody::new(data);
+            Box::pin(receiver.heal_body(body, ReplicaData::Attached(&mut source))).await
+        };
+        let forged = Bytes::from(vec![b'x'; 2_000]);
+
+        assert!(heal(forged.clone()).await.is_err(), "a locked version has other data");
+        heal(pair.versions[0].1.clone()).await?;
+        heal(forged).await?;
+
+        pair.check(west).await
+    });
+}

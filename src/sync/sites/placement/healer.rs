@@ -1,0 +1,127 @@
+//! The worker that heals unreadable data from other sites and from exact replicas, and in them.
+//!
+//! The first live member does this work, and searches a bucket only while object health reports
+//! damage. Each site heals itself. The source of bucket replication heals both sides, because a
+//! destination has no credentials for its source.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+
+use crate::bucket_replication::Replicator;
+use crate::bucket_replication::exact::{DataOptions, DataReport, DataSide};
+use quorate_base::env::{Monotonic, NextStep, Step, Worker};
+use quorate_base::types::{BucketId, ExponentialBackoff};
+use quorate_registry::BucketRecord;
+use quorate_registry::settings::{Purpose, Subscription, SubscriptionId};
+
+use super::Placements;
+use super::evidence::CheckQuery;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The time from the first report of damage to the search, within which a restarted node returns.
+/// It grows while searches heal nothing.
+const DELAYS: ExponentialBackoff =
+    ExponentialBackoff::new(Duration::from_secs(30), Duration::from_secs(3600));
+
+/// The schedule of one subscription.
+struct Schedule {
+    due: Monotonic,
+    /// The known damage of both sides at the previous visit.
+    damaged: u64,
+    /// The number of consecutive searches that have healed nothing.
+    futile: u32,
+    error: Option<String>,
+}
+
+struct Healer {
+    placements: Arc<Placements>,
+    replicator: Arc<Replicator>,
+    schedules: BTreeMap<(BucketId, SubscriptionId), Schedule>,
+}
+
+impl Placements {
+    /// Returns the worker that heals unreadable data. It also runs in a cluster that is not a site.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn healing_worker(self: &Arc<Self>, replicator: Arc<Replicator>) -> Worker {
+        let step: Step<Healer> = |healer| healer.step().map(Some).boxed();
+        let healer = Healer { placements: Arc::clone(self), replicator, schedules: <_>::default() };
+        Worker::new("data healing", NextStep::after(INTERVAL), healer, step)
+    }
+}
+
+impl Healer {
+    async fn step(&mut self) -> NextStep {
+        let placements = Arc::clone(&self.placements);
+        let (registry, clock) = (placements.catalog.registry(), placements.clock());
+        let mut earlier = std::mem::take(&mut self.schedules);
+        if !placements.is_first_member() || registry.unready().is_some() {
+            return NextStep::after(INTERVAL);
+        }
+        for bucket in registry.subscribed_buckets() {
+            let all = bucket.settings.subscriptions.iter();
+            let subscriptions: Vec<&Subscription> = all
+                .filter(|it| matches!(it.purpose(), Purpose::Site | Purpose::Replication))
+                .collect();
+            for subscription in subscriptions {
+                let (id, due) = ((bucket.id, subscription.id), clock.monotonic() + DELAYS.first());
+                let fresh = Schedule { due, damaged: 0, futile: 0, error: None };
+                let mut schedule = earlier.remove(&id).unwrap_or(fresh);
+                if clock.monotonic() >= schedule.due {
+                    self.visit(&bucket, subscription, &mut schedule).boxed().await;
+                    schedule.due = clock.monotonic() + DELAYS.delay(schedule.futile);
+                }
+                self.schedules.insert(id, schedule);
+            }
+        }
+        let error = self.schedules.values().find_map(|it| it.error.as_ref());
+        NextStep::after(INTERVAL).with_error_of(&error.map_or(Ok(()), Err))
+    }
+
+    /// Heals a bucket that was damaged at the previous visit and still is.
+    async fn visit(&self, bucket: &BucketRecord, to: &Subscription, schedule: &mut Schedule) {
+        let mut damaged = self.placements.catalog.damaged_versions(bucket.id);
+        if to.purpose() == Purpose::Replication {
+            match self.replicator.damage_at_target(bucket, to).boxed().await {
+                Ok(Some(remote)) => damaged = damaged.saturating_add(remote),
+                // Other services charge for requests, and a plain target can heal nothing.
+                Ok(None) => {
+                    schedule.futile = u32::MAX;
+                    return;
+                }
+                // The status of the target reports this failure.
+                Err(_) => return,
+            }
+        }
+        if std::mem::replace(&mut schedule.damaged, damaged) == 0 || damaged == 0 {
+            (schedule.futile, schedule.error) = (0, None);
+            return;
+        }
+        let error = match self.heal(bucket, to).boxed().await {
+            Ok(report) => {
+                let DataReport { healed, error, .. } = report.unwrap_or_default();
+                schedule.futile = if healed > 0 { 0 } else { schedule.futile.saturating_add(1) };
+                error
+            }
+            Err(error) => Some(error),
+        };
+        schedule.error = error.map(|it| format!("cannot heal bucket {}: {it}", bucket.name));
+    }
+
+    async fn heal(
+        &self,
+        bucket: &BucketRecord,
+        to: &Subscription,
+    ) -> Result<Option<DataReport>, String> {
+        if to.purpose() == Purpose::Replication {
+            return self.replicator.heal(bucket, to).await;
+        }
+        let options = DataOptions { only: Some(DataSide::Source), ..DataOptions::HEAL };
+        let query =
+            CheckQuery { bucket: bucket.name.to_string(), peer: to.target.clone(), options };
+        self.placements.check_data_locally(query).await.map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,98 @@
+"""The commands that find and heal lost data at a site or in a backup, and those that must not make the loss final."""
+
+import contextlib
+import datetime
+import json
+import secrets
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from cluster import Cluster, Node
+from replicas import MIB, add_target, await_state, catch_up, new_bucket, put_parts, replicate, rule, verify
+from site_pair import SitePair, eventually, read
+
+NewCluster = Callable[..., Cluster]
+RETAINED_UNTIL = datetime.datetime(2090, 1, 1, tzinfo=datetime.UTC)
+LOCK = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": RETAINED_UNTIL}
+ENCRYPTION = {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}
+
+
+@pytest.fixture
+def sites(new_cluster: NewCluster) -> Iterator[SitePair]:
+    with contextlib.closing(SitePair(new_cluster(1), new_cluster(1))) as pair:
+        yield pair
+
+
+def lose_segments(node: Node) -> None:
+    node.stop()
+    for path in node.data_dir.rglob("*.seg"):
+        path.unlink()
+    node.start("ready")
+
+
+@pytest.mark.lengthy
+def test_a_move_to_a_damaged_site_keeps_every_locked_object(sites: SitePair) -> None:
+    s3 = sites.east.s3()
+    bucket = new_bucket(s3, ObjectLockEnabledForBucket=True)
+    bodies = {f"k{number}": secrets.token_bytes(100_000) for number in range(5)}
+    for key, body in bodies.items():
+        s3.put_object(Bucket=bucket, Key=key, Body=body, **LOCK)
+    versions = s3.list_object_versions(Bucket=bucket)["Versions"]
+    sites.east.cli("bucket", "set", bucket, "--copies", "west")
+    sites.await_copies(bucket, ["ready"])
+    lose_segments(sites.west)
+    eventually(lambda: read(sites.west.s3(), bucket, "k0") == bodies["k0"], "west serves requests")
+    found = sites.east.cli("site", "verify", check=False)
+
+    sites.east.cli("bucket", "move", bucket, "--to", "west")
+    sites.await_copies(bucket, [])
+
+    assert [key for key, body in bodies.items() if read(s3, bucket, key) != body] == []
+    assert s3.list_object_versions(Bucket=bucket)["Versions"] == versions
+    assert s3.head_object(Bucket=bucket, Key="k0")["ObjectLockRetainUntilDate"] == RETAINED_UNTIL
+    assert (found.returncode, found.stdout.count("at the copy")) == (3, 5), found
+
+
+def test_site_verify_fails_for_a_copy_that_it_cannot_compare(sites: SitePair) -> None:
+    buckets = [sites.new_bucket() for _ in range(2)]
+    sites.west.kill()
+    for bucket in buckets:
+        sites.east.s3().put_object(Bucket=bucket, Key="k", Body=b"data")
+        sites.east.cli("bucket", "set", bucket, "--copies", "west")
+
+    run = sites.east.cli("site", "verify", check=False)
+
+    assert run.returncode == 1, run
+    assert all(f"{bucket}: not verified" in run.stdout for bucket in buckets), run
+
+
+@pytest.mark.lengthy
+def test_a_backup_and_its_source_heal_large_objects(new_cluster: NewCluster) -> None:
+    source, backup = (new_cluster(1).nodes[0] for _ in range(2))
+    bucket, replica = (new_bucket(it.s3(), ObjectLockEnabledForBucket=True) for it in (source, backup))
+    s3 = source.s3()
+    s3.put_bucket_encryption(Bucket=bucket, ServerSideEncryptionConfiguration=ENCRYPTION)
+    replicate(s3, bucket, rule(add_target(source, backup.endpoint, replica, backup.cluster.key)))
+    # Only the larger object is transferred in chunks.
+    bodies = {f"k{size}": put_parts(s3, bucket, f"k{size}", [size * MIB, 1000]) for size in (5, 33)}
+    for key in bodies:
+        s3.put_object_legal_hold(Bucket=bucket, Key=key, LegalHold={"Status": "ON"})
+    catch_up(source, bucket)
+
+    lose_segments(backup)
+    assert verify(source, bucket)[0] == 1
+    assert not await_state(source, bucket, lambda it: it["condition"] == "damaged")["caught_up"]
+    source.cli("replication", "resync", bucket)
+    catch_up(source, bucket)
+    assert [key for key, body in bodies.items() if read(backup.s3(), replica, key) != body] == []
+
+    lose_segments(source)
+    denial = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject*", "Resource": f"arn:aws:s3:::{replica}/*"}
+    backup.s3().put_bucket_policy(Bucket=replica, Policy=json.dumps({"Version": "2012-10-17", "Statement": [denial]}))
+    denied = source.cli("replication", "verify", bucket, "--repair", check=False)
+    assert (denied.returncode, "s3:GetObjectVersion" in denied.stdout) == (1, True), denied
+    backup.s3().delete_bucket_policy(Bucket=replica)
+    assert "Healed: 2 versions" in source.cli("replication", "verify", bucket, "--repair", "--deep").stdout
+    assert [key for key, body in bodies.items() if read(source.s3(), bucket, key) != body] == []
+    assert "Uploads" not in source.s3().list_multipart_uploads(Bucket=bucket)
