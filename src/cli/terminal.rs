@@ -45,9 +45,10 @@ pub(super) fn escape_lines(text: &str) -> String {
     })
 }
 
-/// Escapes an error message of the admin API, in which only an indented line is a new line.
+/// Escapes an error message of the admin API, which can end with an indented list. Its lines are
+/// marked, so that a key cannot pass for other output.
 pub(super) fn escape_message(text: &str) -> String {
-    text.split("\n  ").map(escape).collect::<Vec<_>>().join("\n  ")
+    text.split("\n  ").map(escape).collect::<Vec<_>>().join("\n  | ")
 }
 
 /// Escapes a JSON document without changing its value.
@@ -66,7 +67,7 @@ pub(super) fn escape_strings(value: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(escape_strings),
         Value::Object(fields) => {
             let others =
-                fields.iter_mut().filter(|(name, _)| !DOCUMENT_FIELDS.contains(&name.as_str()));
+                fields.iter_mut().filter(|(name, it)| !(it.is_string() && DOCUMENT_FIELDS.contains(&name.as_str())));
             others.for_each(|(_, field)| escape_strings(field));
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
@@ -100,7 +101,7 @@ mod tests {
     #[test]
     fn text_is_escaped_only_once() {
         assert_eq!([escape(KEY), escape(ESCAPED)], [ESCAPED; 2]);
-        assert_eq!(escape_message(&format!("keys:\n  {KEY}")), format!("keys:\n  {ESCAPED}"));
+        assert_eq!(escape_message(&format!("keys:\n  {KEY}")), format!("keys:\n  | {ESCAPED}"));
     }
 
     #[test]
