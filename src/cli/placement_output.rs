@@ -7,7 +7,8 @@ use http::Uri;
 use quorate_base::types::{ByteCount, counted};
 use quorate_sync::bucket_replication::exact::{DataReport, DataSide};
 use quorate_sync::sites::{
-    BucketPlacement, ConflictReport, CopiesReport, CopyCondition, CopyState, CopyStatus, FailoverReport,
+    BucketPlacement, ConflictReport, CopiesReport, CopyCondition, CopyState, CopyStatus,
+    FailoverReport,
 };
 
 use super::table::{Table, format_duration, format_time, or_dash};
@@ -21,9 +22,13 @@ const fn state_name(copy: &CopyStatus) -> &'static str {
         CopyCondition::Filling => "filling",
         CopyCondition::Failed => "failed",
         CopyCondition::Removing => "removing",
-// A node of an earlier release reports only the stage.
-CopyCondition::Unknown | CopyCondition::Other => match copy.state {
-CopyState::Filling => "filling", CopyState::Failed => "failed", CopyState::Removing => "removing", CopyState::Ready => "unknown", },
+        // A node of an earlier release reports only the stage.
+        CopyCondition::Unknown | CopyCondition::Other => match copy.state {
+            CopyState::Filling => "filling",
+            CopyState::Failed => "failed",
+            CopyState::Removing => "removing",
+            CopyState::Ready => "unknown",
+        },
     }
 }
 

@@ -66,8 +66,9 @@ pub(super) fn escape_strings(value: &mut Value) {
         Value::String(text) => *text = escape(text),
         Value::Array(items) => items.iter_mut().for_each(escape_strings),
         Value::Object(fields) => {
-            let others =
-                fields.iter_mut().filter(|(name, it)| !(it.is_string() && DOCUMENT_FIELDS.contains(&name.as_str())));
+            let others = fields
+                .iter_mut()
+                .filter(|(name, it)| !(it.is_string() && DOCUMENT_FIELDS.contains(&name.as_str())));
             others.for_each(|(_, field)| escape_strings(field));
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}

@@ -40,7 +40,7 @@ use crate::jobs::Pace;
 use crate::locks::Bypass;
 use crate::row_keys::object_row;
 use crate::rows::Succession;
-use crate::uploads::ListUploads;
+use crate::uploads::{ListUploads, is_import_upload};
 use crate::versions::{ListVersions, ListedVersion, VersionEntry, VersionsPage};
 use crate::write_context::WriteContext;
 use quorate_base::env::{Backlog, UnixMillis, log, metrics, probe};
@@ -426,7 +426,10 @@ impl GarbageCollector {
             {
                 return Ok(());
             }
-            let page = self.catalog.uploads().list_in(&bucket, Some(segment), &request).await?;
+            let mut page = self.catalog.uploads().list_in(&bucket, Some(segment), &request).await?;
+            // A copy that takes longer than the rule allows would otherwise never finish.
+            let is_importing = bucket.settings.subscriptions.of(Purpose::Import).next().is_some();
+            page.uploads.retain(|it| !(is_importing && is_import_upload(it.upload)));
             let mut failures = Vec::new();
             for upload in page.uploads {
                 let key_and_start = (upload.key.as_str(), upload.initiated);

@@ -41,6 +41,11 @@ const CHUNK_TIME_STEP: Duration = Duration::from_millis(100);
 /// The number of uploads that are listed at once.
 const PAGE_UPLOADS: usize = 1000;
 
+/// Returns whether an upload holds the chunks of an imported object.
+pub(crate) fn is_import_upload(upload: UploadId) -> bool {
+    upload.as_bytes().starts_with(ID_PREFIX)
+}
+
 /// A body that regroups the parts of the origin's object into chunks. It ends after each chunk.
 struct Chunks<'a> {
     origin: &'a mut dyn BodySource,
@@ -187,7 +192,7 @@ impl Uploads<'_> {
         let mut request = ListUploads { max: PAGE_UPLOADS, ..ListUploads::default() };
         loop {
             let mut page = Box::pin(self.list(bucket, &request)).await?;
-            page.uploads.retain(|it| it.upload.as_bytes().starts_with(ID_PREFIX));
+            page.uploads.retain(|it| is_import_upload(it.upload));
             for open in &page.uploads {
                 Box::pin(self.abort(bucket, &open.key, open.upload)).await?;
             }

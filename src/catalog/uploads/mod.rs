@@ -24,4 +24,5 @@ pub use object_checksum::ExpectedChecksum;
 pub use parts::{CompletedPart, NewPart};
 pub use preparation::PreparedCompletion;
 
+pub(super) use import::is_import_upload;
 pub(super) use staging::{CHUNKS_MAX, StagedBody};

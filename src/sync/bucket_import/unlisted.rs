@@ -34,13 +34,15 @@ fn predecessor(key: &str) -> String {
 }
 
 impl RemoteOrigin {
-    /// Returns whether the origin is MinIO. A proxy can replace the `Server` header, but passes on
+    /// Returns whether the origin may be MinIO. A proxy can replace the `Server` header, but passes on
     /// the error code with which MinIO rejects an empty path segment.
     pub(super) async fn hides_keys(&self) -> Result<bool, ImportError> {
         let probe = ListQuery { prefix: "a//b", max_keys: Some(1), ..ListQuery::default() };
         match self.0.list_objects(probe).await {
             Err(error) if is_unstorable_name(&error) => Ok(true),
-            Err(error) if !matches!(error.status(), Some(400 | 403 | 404)) => Err(error.into()),
+            // A denied probe cannot exclude MinIO.
+            Err(error) if error.status() == Some(403) => Ok(!self.is_product(&["AmazonS3"]).await),
+            Err(error) if !matches!(error.status(), Some(400 | 404)) => Err(error.into()),
             _ => Ok(self.is_product(&["MinIO"]).await),
         }
     }
