@@ -15,14 +15,13 @@ const EXCLUDED: [(&str, &str); 4] = [
 
 /// Returns the S3 operations that change a bucket. The comment of each operation is its route.
 fn bucket_operations() -> Vec<&'static str> {
-    let lines: Vec<&str> =
-        include_str!("../../src/api/s3/operation.rs").lines().map(str::trim).collect();
-    let changes_bucket = |comment: &str| {
-        (comment.starts_with("/// PUT /bucket") || comment.starts_with("/// DELETE /bucket"))
-            && !comment.contains("/key")
+    let changes_bucket = |text: &&str| {
+        (text.contains("/// PUT /bucket") || text.contains("/// DELETE /bucket"))
+            && !text.contains("/bucket/key")
     };
-    let declarations = lines.windows(2).filter(|pair| changes_bucket(pair[0]));
-    declarations.map(|pair| pair[1].split('(').next().unwrap()).collect()
+    let declarations = include_str!("../../src/api/s3/operation.rs").split(");\n");
+    let last_lines = declarations.filter(changes_bucket).map(|it| it.lines().next_back().unwrap());
+    last_lines.map(|line| line.trim().split('(').next().unwrap()).collect()
 }
 
 #[test]

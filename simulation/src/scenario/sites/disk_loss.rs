@@ -57,20 +57,23 @@ impl Run {
         Ok(())
     }
 
-    /// Tries to give up the good copies in favor of the damaged one. The sites may refuse that.
+    /// Makes the damaged site the home, or tries to give up the good copies, which may be refused.
     pub(super) async fn rely_on_damaged_site(&self, home: &Site, seed: Seed) {
         let Some(site) = self.damaged_cluster().filter(|_| seed.of("unwise").happens(600)) else {
             return;
         };
         let request = match site.name == home.name {
             true => format!("SET_PLACEMENT {BUCKET} {}", json!({"copies": []})),
+            false if seed.of("failover").happens(300) => {
+                format!("FAIL_OVER - {}", json!({"site": home.name, "force": true}))
+            }
             false => {
                 let request =
                     json!({"to": site.name, "abort_uploads": true, "timeout_seconds": 10});
                 format!("MOVE_BUCKET {BUCKET} {request}")
             }
         };
-        drop(self.call((home, seed.0), &request).await);
+        drop(self.call((site, seed.0), &request).await);
     }
 
     /// Replaces the disks, and waits until the damaged cluster can read every version again.

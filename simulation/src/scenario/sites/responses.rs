@@ -183,7 +183,8 @@ impl Run {
             _ => false,
         };
         let body = String::from_utf8_lossy(&answer.body);
-        let is_over_quota = self.commands.selected.contains("quota")
+        let is_over_quota = self.commands.has_changed("quota")
+            && ledger.faulty.is_none()
             && (body.contains("QuotaExceeded") || body.contains("quota_exceeded"));
         ensure!(
             is_explained || is_over_quota,

@@ -84,6 +84,8 @@ pub(super) fn rounds(seed: Seed, plan: &Plan, span: Duration) -> Vec<Round> {
 /// Returns the incident of a short additional round without random faults. Large sites get fewer of
 /// these, because they take most of the CPU time.
 fn final_incident(seed: Seed, plan: &Plan, rounds: &[Round]) -> Option<Incident> {
+    // The sloppy bucket of a gray round cannot leave its site.
+    let is_removable = site_sizes(seed, plan).last() == Some(&1);
     let (features, seed) = (Features::draw(seed), seed.of("final incident"));
     let (has_copy, has_backup) = (features.sites > 1, features.has_exact_backup());
     let weights = [
@@ -99,7 +101,8 @@ fn final_incident(seed: Seed, plan: &Plan, rounds: &[Round]) -> Option<Incident>
         _ => weights.iter().flat_map(|it| std::iter::repeat_n(it.0, it.1)).collect(),
     };
     let happens = seed.happens(if plan.nodes == 1 { 800 } else { 300 });
-    (happens && !incidents.is_empty()).then(|| pick(seed.of("kind"), &incidents))
+    let incident = (happens && !incidents.is_empty()).then(|| pick(seed.of("kind"), &incidents));
+    incident.filter(|it| is_removable || *it != Incident::Removal)
 }
 
 /// Returns the coverage of a run together with the names of its operator's procedures.

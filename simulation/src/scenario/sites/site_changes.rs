@@ -58,14 +58,17 @@ impl Run {
         let (first, removed) = (&sites[0], &sites[sites.len() - 1]);
         self.demand(first, "DELETE_CONFLICTS -").await?;
         self.demand(first, &format!("PROMOTE_SITE {} {{}}", first.name)).await?;
-        for bucket in [BUCKET, SECOND_BUCKET] {
-            if placement_at(first, bucket)?.home == removed.name {
-                let request = json!({"to": first.name, "abort_uploads": true});
-                self.demand(first, &format!("SWITCH_BUCKET {bucket} {request}")).await?;
-            }
+        let options = json!({"to": first.name, "abort_uploads": true});
+        for bucket in first.node()?.registry().buckets() {
+            let request = match bucket.name.as_str() {
+                name if placement_at(first, name)?.home != removed.name => continue,
+                name if name.starts_with("quorate-conflicts") => format!("DELETE_BUCKET {name}"),
+                name @ (BUCKET | SECOND_BUCKET) => format!("SWITCH_BUCKET {name} {options}"),
+                name => format!("MOVE_BUCKET {name} {options}"),
+            };
+            self.demand(first, &request).await?;
         }
-        let removal = format!("REMOVE_SITE {}?force=true&abandon_buckets=true", removed.name);
-        self.demand(first, &removal).await?;
+        self.demand(first, &format!("REMOVE_SITE {}?force=true", removed.name)).await?;
         let has_left = async || {
             ensure!(removed.node()?.sites().list().is_none(), "I8: the removed site stays a site");
             Ok(())

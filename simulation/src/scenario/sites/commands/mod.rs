@@ -68,6 +68,11 @@ impl Commands {
         Ok(Self { procedures, selected, ..Self::default() })
     }
 
+    /// Returns whether this procedure may have changed its setting.
+    pub(super) fn has_changed(&self, procedure: &str) -> bool {
+        self.settings.borrow().keys().any(|subject| subject.0 == procedure)
+    }
+
     pub(super) fn record_failover(&self, failed: &'static str, at: &'static str) {
         self.takeovers.borrow_mut().failovers.insert((failed, at));
     }
