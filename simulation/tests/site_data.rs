@@ -281,6 +281,12 @@ fn appended_and_inline_bodies_are_healed() {
         for site in [east, west] {
             pair.lose_segments(site).await;
             pair.edit_rows(site, Family::Inline, Some(b"rotten")).await;
+            if site.name == east.name {
+                let append =
+                    request(Method::PUT, "plain/9000").header("x-amz-write-offset-bytes", "18000");
+                let refusal = send(east, append.bytes("c".repeat(9_000))).await.map(|it| it.status);
+                assert!(format!("{refusal:?}").contains("503"), "{refusal:?}");
+            }
             let data = verify(east, VerifyCopiesRequest { deep: true, ..REPAIR }).await?.data;
 
             assert_eq!(data.as_ref().map(|it| (it.healed, it.damaged)), Some((12, 0)), "{data:?}");

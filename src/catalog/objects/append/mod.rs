@@ -44,6 +44,7 @@ use crate::rows::{BodyLocation, ObjectRow, StoredObject};
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
 use quorate_base::cipher::Salt;
+use quorate_base::codec::encode_format;
 use quorate_base::env::mutation::{Mutation, is_planted};
 use quorate_base::types::Key;
 use quorate_cluster::membership::facts::IDENTITY_REVISION;
@@ -171,7 +172,27 @@ impl Catalog {
             return Err(CatalogError::Unavailable { outcome: Outcome::None, reason }.into());
         }
         self.fetch_from_origin(bucket, key).await?;
-        Ok(self.read_append_target(bucket, key).await?)
+        let target = self.read_append_target(bucket, key).await?;
+        if let Some(target) = target.as_ref().filter(|_| self.damaged_versions(bucket.id) > 0) {
+            Box::pin(self.require_readable_base(bucket, target)).await?;
+        }
+        Ok(target)
+    }
+
+    /// Rejects an append to unreadable data. No other cluster would have the resulting object, so it
+    /// could never be healed.
+    async fn require_readable_base(
+        &self,
+        bucket: &BucketRecord,
+        target: &AppendTarget,
+    ) -> Result<(), CatalogError> {
+        let record = (object_row(bucket, &target.head.key), encode_format(&target.row)?.into());
+        let at_risk = self.bodies_below_majority(bucket, vec![record]).await?;
+        if at_risk.into_values().all(|is_readable| is_readable) {
+            return Ok(());
+        }
+        let reason = "cannot append until the existing data is readable again".to_owned();
+        Err(CatalogError::BytesUnavailable { reason })
     }
 
     async fn read_append_target(

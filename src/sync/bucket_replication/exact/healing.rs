@@ -224,6 +224,10 @@ impl Donor {
     }
 }
 
+fn require_done(reply: Reply) -> Result<(), ExactError> {
+    matches!(reply, Reply::Done).then_some(()).ok_or_else(ExactError::invalid_response)
+}
+
 /// The search of one side.
 struct Search<'a> {
     catalog: &'a Catalog,
@@ -311,10 +315,16 @@ impl Search<'_> {
         let chunk_bytes = chunk_bytes.next_multiple_of(FETCHED_BYTES);
         if body.length <= chunk_bytes {
             let data = donor.stream(&first, 0..body.length);
-            return self.call(heal(DataLocation::Attached), Some(data)).await.map(drop);
+            return self
+                .call(heal(DataLocation::Attached), Some(data))
+                .await
+                .and_then(require_done);
         }
         let stage = DataRequest::Stage { body: body.clone(), chunk_bytes };
-        let Reply::Staged(staged) = self.call(stage, None).await? else { return Ok(()) };
+        let staged = match self.call(stage, None).await? {
+            Reply::Staged(staged) => staged,
+            other => return require_done(other),
+        };
         let count = u16::try_from(body.length.div_ceil(chunk_bytes)).unwrap_or(CHUNKS_MAX);
         let missing: Vec<u16> = (1..=count).filter(|it| !staged.chunks.contains(it)).collect();
         for number in missing {
@@ -330,6 +340,6 @@ impl Search<'_> {
             }
             sent?;
         }
-        self.call(heal(DataLocation::Staged(staged.upload)), None).await.map(drop)
+        self.call(heal(DataLocation::Staged(staged.upload)), None).await.and_then(require_done)
     }
 }

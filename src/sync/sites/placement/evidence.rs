@@ -115,7 +115,10 @@ impl Placements {
         let home = &placement.home;
         // The last pass finds a disk that failed while the data was being read.
         for depth in [CheckDepth::Bytes, CheckDepth::Index] {
-            while !has_bug("copy-dropped-unread") && self.heal_home(name, home, depth).await? > 0 {}
+            if !has_bug("copy-dropped-unread") && self.heal_home(name, home, depth).await? > 0 {
+                let reason = format!("site '{home}' was healed, and must read its data again");
+                return Err(PlacementError::unavailable(reason));
+            }
         }
         // A restored copy has versions that clients have deleted since.
         if self.sites.stale_until(&bucket).is_some() || has_bug("copy-dropped-uncompared") {

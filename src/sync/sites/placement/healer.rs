@@ -28,7 +28,10 @@ const DELAYS: ExponentialBackoff =
 
 /// The schedule of one subscription.
 struct Schedule {
+    /// The time of the next visit, which only reads the counts.
     due: Monotonic,
+    /// The earliest time of the next search, unless the damage grows.
+    search_due: Monotonic,
     /// The known damage of both sides at the previous visit.
     damaged: u64,
     /// The number of consecutive searches that have healed nothing.
@@ -68,11 +71,10 @@ impl Healer {
                 .collect();
             for subscription in subscriptions {
                 let (id, due) = ((bucket.id, subscription.id), clock.monotonic() + DELAYS.first());
-                let fresh = Schedule { due, damaged: 0, futile: 0, error: None };
+                let fresh = Schedule { due, search_due: due, damaged: 0, futile: 0, error: None };
                 let mut schedule = earlier.remove(&id).unwrap_or(fresh);
                 if clock.monotonic() >= schedule.due {
                     self.visit(&bucket, subscription, &mut schedule).boxed().await;
-                    schedule.due = clock.monotonic() + DELAYS.delay(schedule.futile);
                 }
                 self.schedules.insert(id, schedule);
             }
@@ -83,21 +85,26 @@ impl Healer {
 
     /// Heals a bucket that was damaged at the previous visit and still is.
     async fn visit(&self, bucket: &BucketRecord, to: &Subscription, schedule: &mut Schedule) {
+        let clock = self.placements.clock();
+        schedule.due = clock.monotonic() + DELAYS.first();
         let mut damaged = self.placements.catalog.damaged_versions(bucket.id);
         if to.purpose() == Purpose::Replication {
             match self.replicator.damage_at_target(bucket, to).boxed().await {
                 Ok(Some(remote)) => damaged = damaged.saturating_add(remote),
                 // Other services charge for requests, and a plain target can heal nothing.
                 Ok(None) => {
-                    schedule.futile = u32::MAX;
+                    schedule.due = clock.monotonic() + DELAYS.delay(u32::MAX);
                     return;
                 }
                 // The status of the target reports this failure.
                 Err(_) => return,
             }
         }
-        if std::mem::replace(&mut schedule.damaged, damaged) == 0 || damaged == 0 {
-            (schedule.futile, schedule.error) = (0, None);
+        let earlier = std::mem::replace(&mut schedule.damaged, damaged);
+        if damaged > earlier || damaged == 0 {
+            (schedule.futile, schedule.search_due, schedule.error) = (0, clock.monotonic(), None);
+        }
+        if earlier == 0 || damaged == 0 || clock.monotonic() < schedule.search_due {
             return;
         }
         let error = match self.heal(bucket, to).boxed().await {
@@ -108,6 +115,7 @@ impl Healer {
             }
             Err(error) => Some(error),
         };
+        schedule.search_due = clock.monotonic() + DELAYS.delay(schedule.futile);
         schedule.error = error.map(|it| format!("cannot heal bucket {}: {it}", bucket.name));
     }
 
