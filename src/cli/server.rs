@@ -14,7 +14,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, reload};
 
 use quorate_base::env::{
-    BLOCKING_THREADS_MAX, BulkThreads, Tasks, blocking, log, mark_async_thread,
+    BLOCKING_THREADS_MAX, BulkThreads, THREAD_KEEP_ALIVE, Tasks, blocking, log, mark_async_thread,
 };
 use quorate_base::types::with_causes;
 use quorate_node::config::{
@@ -80,6 +80,7 @@ pub(super) fn run(args: ServerArgs) -> anyhow::Result<Report> {
     let _flush = log_queue::start().context("cannot start the log thread")?;
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.max_blocking_threads(BLOCKING_THREADS_MAX).on_thread_start(mark_async_thread);
+    builder.thread_keep_alive(THREAD_KEEP_ALIVE);
     let runtime = builder.event_interval(EVENT_INTERVAL).enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;
     // The bulk transfer threads must be dropped before the runtime. Variables are dropped in

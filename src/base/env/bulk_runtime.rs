@@ -18,6 +18,7 @@ use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::async_threads::{BLOCKING_THREADS_MAX, mark_async_thread};
+use super::blocking_pool::{BlockingPool, THREAD_KEEP_ALIVE};
 use super::real::TokioTasks;
 use super::tasks::{TaskHandle, Tasks};
 
@@ -100,6 +101,7 @@ impl BulkThreads {
             .thread_name("bulk")
             .enable_io()
             .max_blocking_threads(BLOCKING_THREADS_MAX)
+            .thread_keep_alive(THREAD_KEEP_ALIVE)
             .event_interval(EVENT_INTERVAL)
             .on_thread_start(begin)
             .build()
@@ -116,13 +118,20 @@ impl BulkThreads {
     #[must_use]
     pub fn beside(&self, main: &Handle) -> impl Tasks + use<> {
         let on = |runtime: &Handle| TokioTasks { runtime: runtime.clone() };
-        DualRuntimeTasks { main: on(main), bulk: on(self.0.handle()) }
+        DualRuntimeTasks {
+            main: on(main),
+            bulk: on(self.0.handle()),
+            main_pool: BlockingPool::new(main),
+            bulk_pool: BlockingPool::new(self.0.handle()),
+        }
     }
 }
 
 struct DualRuntimeTasks {
     main: TokioTasks,
     bulk: TokioTasks,
+    main_pool: BlockingPool,
+    bulk_pool: BlockingPool,
 }
 
 impl Tasks for DualRuntimeTasks {
@@ -142,8 +151,8 @@ impl Tasks for DualRuntimeTasks {
     fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) {
         // A thread created by a bulk thread inherits its low priority and cannot raise it. Such a
         // thread must not join the blocking pool that commits rows.
-        let pool = if is_bulk_thread() { &self.bulk } else { &self.main };
-        pool.run_blocking(work);
+        let pool = if is_bulk_thread() { &self.bulk_pool } else { &self.main_pool };
+        pool.run(work);
     }
 }
 

@@ -8,6 +8,7 @@
 //!    display.
 
 mod async_threads;
+mod blocking_pool;
 mod bulk_runtime;
 mod clock;
 mod cpu;
@@ -28,6 +29,7 @@ pub use async_threads::{
     BLOCKING_THREADS_MAX, IoMutex, LOCK_WAIT_MAX, is_async_thread, leave_runtime,
     mark_async_thread, note_disk_call,
 };
+pub use blocking_pool::THREAD_KEEP_ALIVE;
 pub use bulk_runtime::{BulkThreads, SocketPoller};
 pub use clock::{Clock, Monotonic, UnixMillis, deadline_in, timeout_at};
 pub use cpu::{UnsupportedCpu, check_cpu};
