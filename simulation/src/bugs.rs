@@ -713,6 +713,11 @@ pub const NAMED: &[Bug] = &[
         "one replica sets the pace of a PUT",
     ),
     test(
+        ("slow-lane-never-resumed", "A PUT cannot return to a replica that it left behind."),
+        ("catalog", "slow_replicas::put_returns_to_a_slow_replica_when_a_fast_one_dies"),
+        "a PUT fails although a majority responds",
+    ),
+    test(
         ("deletion-ignores-hinted-values", "A bucket deletion asks only the replicas."),
         ("strong", "outages::bucket_is_not_deleted_while_only_fallback_nodes_hold_a_value"),
         "I2: a bucket is deleted with an acknowledged value",

@@ -24,6 +24,7 @@ use super::error::BlobError;
 use super::extent::{BlobWriteParams, ExtentRecord, ExtentRef};
 use super::lane::{LANE_CHUNKS, Lane, LaneError, Piece, quorum_error};
 use super::placement::Placement;
+use super::reserve_lane::ReserveLane;
 use super::stragglers::CHUNK_TIME_MAX;
 use super::wire::STALL_MAX;
 
@@ -70,6 +71,7 @@ pub(super) struct ExtentWrite {
     pub(super) length: u64,
     chunks: u32,
     lanes: Vec<Lane>,
+    reserve: Option<Box<ReserveLane>>,
     errors: Vec<(NodeId, FailureCause)>,
     /// All pieces sent so far, for replay to a fallback node. The field is `None` once the pieces
     /// exceed the capacity of a lane.
@@ -137,6 +139,7 @@ impl ExtentWrite {
             length: 0,
             chunks: 0,
             lanes: Vec::new(),
+            reserve: None,
             errors: Vec::new(),
             replay,
             fallbacks,
@@ -277,10 +280,27 @@ impl ExtentWrite {
                 continue;
             }
             self.record_failure(lane.node, lane.failure().into());
-            waiting.extend(self.substitute(lane.replica()));
+            if let Some(substitute) = self.substitute(lane.replica()) {
+                waiting.push_back(substitute);
+            } else if self.encoder.is_none() && healthy.len() + waiting.len() >= self.counts.needed
+            {
+                self.reserve.get_or_insert_with(|| Box::new(ReserveLane::new(lane)));
+            }
+        }
+        self.reserve =
+            self.reserve.take().and_then(|it| it.retain(&self.context, piece)).map(Box::new);
+        if healthy.len() < self.counts.needed {
+            healthy.extend(self.resume_reserve().await);
         }
         self.lanes = healthy;
         self.require_enough(self.lanes.len())
+    }
+
+    async fn resume_reserve(&mut self) -> Option<Lane> {
+        let reserve = self.reserve.take().filter(|_| !has_bug("slow-lane-never-resumed"))?;
+        let lane = Box::pin(reserve.resume(&self.context)).await?;
+        self.errors.retain(|(node, _)| *node != lane.node);
+        Some(lane)
     }
 
     fn record_failure(&mut self, node: NodeId, cause: FailureCause) {
@@ -365,6 +385,9 @@ impl ExtentWrite {
         let clock = Arc::clone(&self.context.coordinator.context().clock);
         let (mut seal_count, mut until) = (0, None);
         while seal_count < self.counts.wanted {
+            if seal_count + lanes.len() < self.counts.needed {
+                lanes.extend(self.resume_reserve().await);
+            }
             let next = match until {
                 Some(until) => timeout_at(&*clock, until, next_outcome(&mut lanes)).await.flatten(),
                 None => next_outcome(&mut lanes).await,

@@ -72,6 +72,7 @@ mod registrar;
 mod release;
 mod replica_stream;
 mod replicated_read;
+mod reserve_lane;
 mod scrubber;
 mod segment_check;
 mod server;

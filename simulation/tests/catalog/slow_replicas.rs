@@ -93,6 +93,29 @@ fn put_leaves_a_slow_replica_behind_and_repair_follows() {
 }
 
 #[test]
+fn put_returns_to_a_slow_replica_when_a_fast_one_dies() {
+    // The body takes about 530 ms, so the deaths fall before and after its last chunk is queued.
+    const SIZE: usize = 4_000_000;
+    for millis in [300, 400, 500] {
+        with_cluster(3, 1, |harness| async move {
+            let (bucket, node) = (harness.bucket(Level::Strong).await, harness.node(1));
+            harness.throttle(&[1, 2, 3], 60);
+            harness.throttle(&[3], 10);
+            harness.timed_put(1, &bucket, "finds the slow replica").await;
+            let crash = async {
+                harness.world().time().sleep(Duration::from_millis(millis)).await;
+                harness.crash(2);
+            };
+
+            join(Box::pin(put(&node, &bucket, "k", SIZE)), crash).await.0.unwrap();
+
+            let key = Key::new("k".to_owned()).unwrap();
+            assert_object_size(&harness.node(3), &bucket, &key, SIZE).await;
+        });
+    }
+}
+
+#[test]
 fn put_waits_for_replicas_that_are_needed_or_equally_slow() {
     for (level, slow) in
         [(Level::All, &[3][..]), (Level::Strong, &[2, 3]), (Level::Eventual, &[2, 3])]
