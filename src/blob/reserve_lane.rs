@@ -42,9 +42,10 @@ impl ReserveLane {
         if context.coordinator.transport().is_silent(self.lane.node) {
             return None;
         }
+        let clock = context.clock();
         for (piece, _permits) in self.missed {
-            let until = deadline_in(context.clock(), STALL_MAX);
-            timeout_at(context.clock(), until, self.lane.queue.send(piece)).await?.ok()?;
+            let until = deadline_in(&*clock, STALL_MAX);
+            timeout_at(&*clock, until, self.lane.queue.send(piece)).await?.ok()?;
         }
         Some(self.lane)
     }
