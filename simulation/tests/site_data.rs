@@ -24,7 +24,7 @@ use quorate_simulation::sites::{ACCESS_KEY, Deployment, REGION, SECRET_KEY, Site
 use quorate_simulation::world::{WorldOptions, simulate};
 use quorate_store::Family;
 use quorate_sync::sites::{
-    CopyComparison, CopyCondition, CopyStatus, Removal, SetPlacementRequest, SwitchKind,
+    CopyComparison, CopyCondition, CopyStatus, Removal, SetPlacementRequest, SiteError, SwitchKind,
     SwitchRequest, VerifyCopiesRequest,
 };
 
@@ -282,6 +282,8 @@ fn appended_and_inline_bodies_are_healed() {
             pair.lose_segments(site).await;
             pair.edit_rows(site, Family::Inline, Some(b"rotten")).await;
             if site.name == east.name {
+                // The refusal must not depend on object health having counted the loss.
+                east.node()?.catalog.set_known_damage(<_>::default());
                 let append =
                     request(Method::PUT, "plain/9000").header("x-amz-write-offset-bytes", "18000");
                 let refusal = send(east, append.bytes("c".repeat(9_000))).await.map(|it| it.status);
@@ -386,6 +388,53 @@ fn copy_stays_until_the_home_has_its_versions() {
         verify(east, REPAIR).await?;
         pair.await_copy(None).await?;
         pair.check(east).await
+    });
+}
+
+#[test]
+fn copy_that_cannot_heal_the_home_stays_until_the_version_is_deleted() {
+    with_pair(one_node(), async |pair, [east, west]| {
+        pair.create_copy(S3Request::bucket(Method::PUT)).await?;
+        send(east, request(Method::PUT, "key").bytes("a".repeat(9_000))).await?;
+        pair.sleep(3).await;
+        pair.lose_segments(west).await;
+        pair.lose_segments(east).await;
+
+        set_copies(east, &[]).await?;
+        pair.sleep(20).await;
+        let status = copy_status(east).await?;
+        assert_eq!(status.as_ref().map(|it| it.differences), Some(1), "{status:?}");
+
+        send(east, request(Method::DELETE, "key")).await?;
+        pair.await_copy(None).await
+    });
+}
+
+#[test]
+fn only_an_older_release_switches_without_a_check() {
+    with_pair(one_node(), async |pair, [east, west]| {
+        pair.create_copy(locked_bucket()).await?;
+        let (home, node) = (east.node()?, west.node()?);
+        let older = "a site does not support 'placement-check-data'; upgrade that site";
+        for (reason, kind, error) in [
+            ("another cause", SwitchKind::Switch, Some("another cause")),
+            (older, SwitchKind::Move, Some("finish the upgrade")),
+            (older, SwitchKind::Switch, None),
+        ] {
+            home.sites().add_route("placement-check-data", move |_, _, _: Value| {
+                std::future::ready(Err::<(), _>(SiteError::Refused(reason.to_owned())))
+            });
+            let to = SwitchRequest { to: "west".to_owned(), ..<_>::default() };
+            let start = || Box::pin(node.placements().switch_home(BUCKET, kind, to.clone()));
+            let mut result = start().await;
+            while result.as_ref().is_ok_and(|it| !it.finished) {
+                result = start().await;
+            }
+
+            let outcome = format!("{result:?}");
+            assert!(error.map_or(result.is_ok(), |it| outcome.contains(it)), "{reason}: {outcome}");
+        }
+        Ok(())
     });
 }
 

@@ -10,7 +10,8 @@ import pytest
 
 from cluster import Cluster, Node
 from replicas import MIB, add_target, await_state, catch_up, new_bucket, put_parts, replicate, rule, verify
-from site_pair import SitePair, eventually, read
+from site_pair import SitePair, eventually, placement, read
+from test_disks import folders, restart
 
 NewCluster = Callable[..., Cluster]
 RETAINED_UNTIL = datetime.datetime(2090, 1, 1, tzinfo=datetime.UTC)
@@ -32,17 +33,24 @@ def lose_segments(node: Node) -> None:
 
 
 @pytest.mark.lengthy
-def test_a_move_to_a_damaged_site_keeps_every_locked_object(sites: SitePair) -> None:
+def test_a_move_to_a_site_that_lost_one_of_two_disks_keeps_every_locked_object(sites: SitePair) -> None:
+    disks = folders(sites.west, "a", "b")
+    restart(sites.west, *disks)
     s3 = sites.east.s3()
     bucket = new_bucket(s3, ObjectLockEnabledForBucket=True)
-    bodies = {f"k{number}": secrets.token_bytes(100_000) for number in range(5)}
+    bodies = {f"k{number}": secrets.token_bytes(100_000) for number in range(20)}
     for key, body in bodies.items():
         s3.put_object(Bucket=bucket, Key=key, Body=body, **LOCK)
     versions = s3.list_object_versions(Bucket=bucket)["Versions"]
     sites.east.cli("bucket", "set", bucket, "--copies", "west")
     sites.await_copies(bucket, ["ready"])
-    lose_segments(sites.west)
-    eventually(lambda: read(sites.west.s3(), bucket, "k0") == bodies["k0"], "west serves requests")
+    sites.west.stop()
+    disks[0].rename(sites.west.folder / "pulled")
+    disks[0].mkdir()
+    sites.west.start("ready")
+    eventually(lambda: placement(sites.east, bucket)["copies"][0]["condition"] == "damaged", "east reports the loss")
+    lost = json.loads(sites.west.cli("object", "list", "--lost", "-o", "json", check=False).stdout)["objects"]
+    assert 0 < len(lost) < len(bodies)
     found = sites.east.cli("site", "verify", check=False)
 
     sites.east.cli("bucket", "move", bucket, "--to", "west")
@@ -51,7 +59,7 @@ def test_a_move_to_a_damaged_site_keeps_every_locked_object(sites: SitePair) -> 
     assert [key for key, body in bodies.items() if read(s3, bucket, key) != body] == []
     assert s3.list_object_versions(Bucket=bucket)["Versions"] == versions
     assert s3.head_object(Bucket=bucket, Key="k0")["ObjectLockRetainUntilDate"] == RETAINED_UNTIL
-    assert (found.returncode, found.stdout.count("at the copy")) == (3, 5), found
+    assert (found.returncode, found.stdout.count("at the copy")) == (3, len(lost)), found
 
 
 def test_site_verify_fails_for_a_copy_that_it_cannot_compare(sites: SitePair) -> None:

@@ -29,6 +29,7 @@ mod digests;
 mod layout;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -46,17 +47,20 @@ use quorate_base::causality::HybridTime;
 use quorate_base::cipher::Salt;
 use quorate_base::codec::encode_format;
 use quorate_base::env::mutation::{Mutation, is_planted};
+use quorate_base::env::{deadline_in, timeout_at};
 use quorate_base::types::Key;
 use quorate_cluster::membership::facts::IDENTITY_REVISION;
 use quorate_cluster::tables::{Level, Outcome, ReadDetail};
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::StorageAmount;
+use quorate_registry::settings::{Purpose, StorageAmount};
 
 use super::bodies::{SmallBodies, StoredBody};
 use digests::ChecksummedBody;
 
 /// The maximum number of parts of an object. The first write and each append count as one part.
 const PARTS_MAX: u16 = 10_000;
+/// The time for which a slow node can delay an append in a bucket without known damage.
+const PROBE_WAIT: Duration = Duration::from_millis(50);
 
 /// An error from an append. Nothing was changed, unless a [`CatalogError`] reports otherwise.
 #[derive(Debug, thiserror::Error)]
@@ -173,7 +177,10 @@ impl Catalog {
         }
         self.fetch_from_origin(bucket, key).await?;
         let target = self.read_append_target(bucket, key).await?;
-        if let Some(target) = target.as_ref().filter(|_| self.damaged_versions(bucket.id) > 0) {
+        let is_subscribed = |purpose| bucket.settings.subscriptions.of(purpose).next().is_some();
+        if let Some(target) = &target
+            && (is_subscribed(Purpose::Site) || is_subscribed(Purpose::Replication))
+        {
             Box::pin(self.require_readable_base(bucket, target)).await?;
         }
         Ok(target)
@@ -187,7 +194,13 @@ impl Catalog {
         target: &AppendTarget,
     ) -> Result<(), CatalogError> {
         let record = (object_row(bucket, &target.head.key), encode_format(&target.row)?.into());
-        let at_risk = self.bodies_below_majority(bucket, vec![record]).await?;
+        let mut probe = Box::pin(self.bodies_below_majority(bucket, vec![record]));
+        let clock = &*self.coordinator.context().clock;
+        let at_risk = match timeout_at(clock, deadline_in(clock, PROBE_WAIT), &mut probe).await {
+            Some(result) => result?,
+            None if self.damaged_versions(bucket.id) > 0 => probe.await?,
+            None => return Ok(()),
+        };
         if at_risk.into_values().all(|is_readable| is_readable) {
             return Ok(());
         }

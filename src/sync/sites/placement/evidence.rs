@@ -39,6 +39,9 @@ pub(super) struct CheckQuery {
     pub(super) options: DataOptions,
 }
 
+/// The response to a [`CheckQuery`]. It has no report if one of the sites runs an older release.
+type CheckResult = Result<Option<DataReport>, PlacementError>;
+
 fn subscription_of<'a>(
     bucket: &'a BucketRecord,
     site: &str,
@@ -54,18 +57,17 @@ fn describe_unhealed(site: &str, report: &DataReport) -> Option<String> {
 }
 
 impl Placements {
-    /// Lets `site` run a check. Returns `None` if one of the two sites runs an older release.
-    pub(super) async fn check_data_at(
-        &self,
-        site: &str,
-        query: &CheckQuery,
-    ) -> Result<Option<DataReport>, PlacementError> {
+    /// Lets `site` run a check, and waits for as long as that site responds.
+    pub(super) async fn check_data_at(&self, site: &str, query: &CheckQuery) -> CheckResult {
         let clock = self.clock();
-        let mut call = Box::pin(self.query((site, CHECK_DATA), query, CHECK_TIMEOUT));
+        let mut call =
+            Box::pin(self.sites.call::<_, CheckResult>(site, CHECK_DATA, query, CHECK_TIMEOUT));
         loop {
             match timeout_at(clock, deadline_in(clock, QUERY_TIMEOUT), &mut call).await {
-                Some(Err(PlacementError::Refused(_))) => return Ok(None),
-                Some(result) => return result,
+                Some(Err(error)) if error == SiteError::unknown_route(CHECK_DATA) => {
+                    return Ok(None);
+                }
+                Some(result) => return result?,
                 None if self.monitor.is_down(site, clock.monotonic()) => {
                     let reason = format!("site '{site}' stopped responding while it checked data");
                     return Err(PlacementError::unavailable(reason));
@@ -78,7 +80,7 @@ impl Placements {
     pub(super) async fn check_data_locally(
         &self,
         CheckQuery { bucket: name, peer: site, options }: CheckQuery,
-    ) -> Result<Option<DataReport>, PlacementError> {
+    ) -> CheckResult {
         let failure = |cause: &dyn std::fmt::Display| {
             let reason = format!("cannot check the data of '{name}' with site '{site}': {cause}");
             PlacementError::unavailable(reason)
@@ -108,8 +110,7 @@ impl Placements {
         })
     }
 
-    /// Succeeds only if the home has every version of this site, and has read all of the data that
-    /// this site could supply.
+    /// Succeeds only if the home has every version of this site, and has read all of its data.
     pub(super) async fn prove_redundant(&self, name: &str) -> Result<(), PlacementError> {
         let (bucket, placement) = self.placed(name)?;
         let home = &placement.home;
@@ -150,10 +151,18 @@ impl Placements {
         let query = CheckQuery { bucket: name.to_owned(), peer: home.to_owned(), options };
         let report = self.check_data_locally(query).await?;
         let report = report.ok_or_else(|| PlacementError::unavailable(OLDER_RELEASE))?;
-        match describe_unhealed(home, &report) {
-            Some(reason) => Err(self.keep_copy(name, report.damaged, reason).await),
-            None => Ok(report.healed),
+        if report.damaged == 0 {
+            return Ok(report.healed);
         }
+        // Even a copy that cannot heal a version may have parts of it, or have it on an unmounted disk.
+        let reason = describe_unhealed(home, &report).unwrap_or_else(|| {
+            format!(
+                "neither site '{home}' nor this site can read {}; bring missing disks back, or \
+                 delete the versions that 'quorate site verify {name} --deep' lists",
+                counted(report.damaged, "version")
+            )
+        });
+        Err(self.keep_copy(name, report.damaged, reason).await)
     }
 
     /// Records the differences that keep this site's copy, so that every site reports them.
