@@ -216,13 +216,19 @@ impl Manifest {
     }
 }
 
+/// Returns false for the tombstone with which a Paxos round restates that a row is absent, as it does
+/// after a failed creation. Other sites must not take that tombstone for a deletion.
+pub(super) fn has_writer<R: Record>(row: &R) -> bool {
+    !row.is_tombstone() || row.version().lineage.as_ref().is_none_or(|it| it.writer().is_some())
+}
+
 /// The identity of one write to a row. A compare-and-swap on it cannot succeed twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowVersion(Option<EntryDigest>);
 
 impl RowVersion {
     pub(super) fn of<R: Record>(row: Option<&R>) -> Self {
-        Self(row.map(|row| EntryDigest::of(&row.version().origin())))
+        Self(row.filter(|row| has_writer(*row)).map(|row| EntryDigest::of(&row.version().origin())))
     }
 
     /// Returns whether the entry exists or once existed.
@@ -253,7 +259,7 @@ impl StoredEntry {
             digest: live.map(|_| entry.as_ref().map_or(EntryDigest::UNREADABLE, Entry::digest)),
             entry,
             version: RowVersion::of(row),
-            changed: row.map(R::entry_changed).unwrap_or_default(),
+            changed: row.filter(|row| has_writer(*row)).map(R::entry_changed).unwrap_or_default(),
         }
     }
 }

@@ -244,17 +244,38 @@ mod tests {
     use std::sync::Arc;
 
     use super::{BucketRow, BucketState, CredentialRow, Quota, RateLimits};
-    use crate::{OwnerId, Versioning};
+    use crate::{OwnerId, RowVersion, Versioning};
+    use quorate_base::consensus::Lineage;
     use quorate_base::causality::{Actor, HybridTime, Stamp};
     use quorate_base::codec::encode_format;
     use quorate_base::env::UnixMillis;
-    use quorate_base::types::{BucketId, NodeId};
+    use quorate_base::types::{BucketId, NodeId, OperationId};
     use quorate_cluster::tables::{Level, Version};
 
     fn version(node: u8, time: u64) -> Version {
         let node = NodeId::from_bytes([node; 16]);
         let actor = Actor { node, boot: 1, stint: time };
         Version::succeed(None, actor, Stamp { time: HybridTime(time), node }, 0)
+    }
+
+    #[test]
+    fn tombstone_without_a_writer_is_not_a_deletion() {
+        let ballot = version(1, 5).ballot();
+        let deletion = Lineage::of_blind(OperationId::from_bytes([1; 16]), ballot);
+        let rows = [Lineage::EMPTY, deletion].map(|lineage| CredentialRow {
+            version: Version::decided(ballot, lineage, None),
+            access_key_id: "QKEXAMPLE".into(),
+            sealed_secret: Vec::new(),
+            owner: OwnerId(String::new()),
+            name: String::new(),
+            created: UnixMillis(5),
+            deleted: true,
+            quota: Quota::default(),
+            rate_limits: RateLimits::default(),
+            entry_changed: None,
+        });
+
+        assert_eq!(rows.map(|row| RowVersion::of(Some(&row)).was_written()), [false, true]);
     }
 
     /// A failure of this test means that a stored format has changed. Such a change needs a new

@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::entries::{CredentialEntry, Entry};
+use crate::entries::{CredentialEntry, Entry, has_writer};
 use crate::named_keys::is_named_key_id;
 use crate::rows::CredentialRow;
 use crate::service::Registry;
@@ -91,7 +91,7 @@ impl Registry {
     pub fn retain_revocations(&self, mut entry: Entry) -> Option<Entry> {
         let Entry::Credential(theirs) = &mut entry else { return Some(entry) };
         let row = self.cache.credential_row(&theirs.id).filter(|_| !has_bug("revocation-undone"));
-        let Some(row) = row else { return Some(entry) };
+        let Some(row) = row.filter(has_writer) else { return Some(entry) };
         if is_account_row(&theirs.id) {
             if let Some(text) = self.account_with_revocations(&row, theirs) {
                 theirs.secret = text;
