@@ -443,6 +443,11 @@ pub const NAMED: &[Bug] = &[
         "the backup loses an object",
     ),
     test(
+        ("isolated-principal-deletes-backup", "A principal that is cut off deletes at targets."),
+        ("strong", "site_registry::control_plane::authority::removed_principal_spares_the_backup"),
+        "the backup loses an object",
+    ),
+    test(
         ("isolated-site-deletes-backup", "A site that may be removed deletes at targets."),
         (
             "strong",

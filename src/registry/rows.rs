@@ -245,9 +245,9 @@ mod tests {
 
     use super::{BucketRow, BucketState, CredentialRow, Quota, RateLimits};
     use crate::{OwnerId, RowVersion, Versioning};
-    use quorate_base::consensus::Lineage;
     use quorate_base::causality::{Actor, HybridTime, Stamp};
     use quorate_base::codec::encode_format;
+    use quorate_base::consensus::Lineage;
     use quorate_base::env::UnixMillis;
     use quorate_base::types::{BucketId, NodeId, OperationId};
     use quorate_cluster::tables::{Level, Version};

@@ -233,17 +233,22 @@ impl Sites {
         Ok(affected.into_iter().cloned().collect())
     }
 
-    /// Returns whether the other sites may have removed this one without its knowledge. A principal
-    /// that has been in contact since its start, or that alone has the bucket, assumes that they have
-    /// not.
+    /// Returns whether the other sites may have removed this one without its knowledge. Only the
+    /// principal can rule that out for a member. The principal itself needs any other site, unless an
+    /// operator has declared all other sites of `bucket` as failed.
     pub(super) fn may_be_removed(&self, bucket: &BucketRecord) -> bool {
         let Ok(own) = self.membership() else { return false };
-        let is_shared = bucket.settings.placement.as_deref().is_some_and(|placement| {
-            placement.sites().any(|it| it != own.local && !placement.failed.contains_key(it))
+        if own.list.principal != own.local {
+            return !self.is_reachable(&own.list.principal);
+        }
+        let is_survivor = bucket.settings.placement.as_deref().is_some_and(|placement| {
+            !placement.failed.is_empty()
+                && placement.sites().all(|it| it == own.local || placement.failed.contains_key(it))
         });
-        let is_in_charge = own.list.principal == own.local
-            && (!is_shared || own.others().any(|site| self.check_of(site).is_some()));
-        !is_in_charge && !own.others().any(|site| self.is_reachable(&site.name))
+        !is_survivor
+            && own.others().next().is_some()
+            && !own.others().any(|site| self.is_reachable(&site.name))
+            && !has_bug("isolated-principal-deletes-backup")
     }
 
     /// Turns this site into a separate cluster.

@@ -73,10 +73,14 @@ impl Placements {
     #[doc(hidden)]
     pub async fn withholds(&self, request: DeliveryRequest<'_>) -> Result<bool, DeliveryError> {
         let DeliveryRequest { bucket, subscription, change, .. } = request;
-        if change.summary.kind.is_deletion() || request.withdrawn_version().is_some() {
-            self.check_deletion(bucket, subscription)?;
+        // This fails until a starting node has found out which sites respond.
+        let stale_until = self.stale_for(bucket, subscription).await?;
+        if let Err(postponed) = self.check_deletion(bucket, subscription)
+            && Box::pin(self.may_delete(request)).await
+        {
+            return Err(postponed);
         }
-        match self.stale_for(bucket, subscription).await? {
+        match stale_until {
             None => Ok(false),
             Some(until) if subscription.purpose() == Purpose::Site => {
                 Box::pin(self.screen_for_site(request, until)).await.map_err(retry)
@@ -86,6 +90,17 @@ impl Placements {
         }
     }
 
+    /// Returns whether the delivery of a change may delete or hide an object at its target.
+    async fn may_delete(&self, request: DeliveryRequest<'_>) -> bool {
+        let DeliveryRequest { bucket, key, change, .. } = request;
+        if change.summary.kind.is_deletion() || request.withdrawn_version().is_some() {
+            return true;
+        }
+        // These changes send the key's current state, which can be a deletion.
+        (change.summary.version.is_none() || change.summary.kind == EventKind::Existing)
+            && Box::pin(self.catalog.head_object(bucket, key, None)).await.is_err()
+    }
+
     /// Postpones a deletion at a replication target, which may now be the backup of other sites only.
     pub(super) fn check_deletion(
         &self,
@@ -93,6 +108,7 @@ impl Placements {
         subscription: &Subscription,
     ) -> Result<(), DeliveryError> {
         let must_wait = subscription.purpose() == Purpose::Replication
+            && self.is_active()
             && self.sites.may_be_removed(bucket)
             && !has_bug("isolated-site-deletes-backup");
         let reason = "deletions wait until another site confirms that this site was not removed; \

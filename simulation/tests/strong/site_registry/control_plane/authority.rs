@@ -3,9 +3,11 @@
 use anyhow::Result;
 use http::Method;
 
+use quorate_base::types::Key;
+use quorate_catalog::DeliveryRequest;
 use quorate_network::client::s3::S3Request;
 use quorate_registry::identities::{NewAccessKey, Secret};
-use quorate_registry::settings::{PlacementMode, Quota, SettingsChange};
+use quorate_registry::settings::{PlacementMode, Purpose, Quota, SettingsChange};
 use quorate_registry::{RemoteBucket, Target};
 use quorate_simulation::sites::{ACCESS_KEY, Deployment, REGION, SECRET_KEY, Site};
 use quorate_sync::sites::{
@@ -207,6 +209,80 @@ fn removed_site_does_not_empty_the_backup() {
             assert_eq!(backup.body, "kept", "the backup loses an object: {key}");
         }
         assert_eq!((rules(east), rules(west)), (vec![true], vec![false]));
+        Ok(())
+    });
+}
+
+/// Returns whether the backup has each key.
+async fn backed_up<const N: usize>(north: &Site, keys: [&str; N]) -> Result<[bool; N]> {
+    let mut found = [false; N];
+    for (found, key) in found.iter_mut().zip(keys) {
+        let response = north.client(0).s3("replica", S3Request::new(Method::GET, key)).await?;
+        *found = response.status.is_success();
+    }
+    Ok(found)
+}
+
+#[test]
+fn removed_principal_spares_the_backup() {
+    with_copies(async |all, [east, west, north]| {
+        Box::pin(back_up(all, east, north)).await?;
+        // A backup with another versioning state receives plain requests.
+        let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+        let versioning = S3Request::bucket(Method::PUT).query("versioning", "").bytes(enabled);
+        north.client(0).s3_ok("replica", versioning).await?;
+        let keys = ["emptied", "rewritten", "unwanted"];
+        for key in keys {
+            put(east, key, "kept").await?;
+        }
+        sleep(all, 10).await;
+        isolate(all, east);
+        fail_over(east, west).await?;
+        delete(west, "unwanted").await?;
+        sleep(all, 10).await;
+        assert_eq!(backed_up(north, keys).await?, [true, true, false], "after the failover");
+        remove(east, west).await?;
+
+        put(east, "rewritten", "pending").await?;
+        let (node, key) = (east.node()?, &Key::new("rewritten".to_owned())?);
+        let bucket = &*node.registry().bucket(BUCKET).unwrap();
+        let subscription =
+            bucket.settings.subscriptions.find(Purpose::Replication, "backup").unwrap();
+        let pending = Box::pin(node.catalog.pending_changes(bucket, key, subscription.id)).await?;
+        let change = &pending.unwrap().remove(0);
+        for key in keys {
+            delete(east, key).await?;
+        }
+        let late = DeliveryRequest { bucket, subscription, key, change, version_row: None };
+        let screened = Box::pin(node.placements().withholds(late)).await;
+        assert!(screened.is_err(), "the backup loses an object to a late put: {screened:?}");
+        all.internet.heal();
+        all.internet.cut("east", "west");
+        all.internet.cut("west", "east");
+        sleep(all, 30).await;
+
+        let found = backed_up(north, keys).await?;
+        assert_eq!(found, [true, true, false], "the backup loses an object");
+        Ok(())
+    });
+}
+
+#[test]
+fn site_outage_postpones_only_deletions_at_the_backup() {
+    with_copies(async |all, [east, west, north]| {
+        Box::pin(back_up(all, east, north)).await?;
+        put(east, "old", "kept").await?;
+        isolate(all, west);
+        sleep(all, 10).await;
+
+        delete(east, "old").await?;
+        put(east, "new", "kept").await?;
+        sleep(all, 10).await;
+        assert_eq!(backed_up(north, ["old", "new"]).await?, [true, true]);
+
+        all.internet.heal();
+        sleep(all, 30).await;
+        assert_eq!(backed_up(north, ["old", "new"]).await?, [false, true]);
         Ok(())
     });
 }
