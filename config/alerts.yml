@@ -256,6 +256,11 @@ groups:
         for: 1h
         annotations:
           summary: "This node cannot vote in Paxos rounds for strong keys. It regains its vote once all nodes are up at the same time."
+      - alert: QuorateReplicaIncomplete
+        expr: quorate_replication_problems > 0
+        for: 5m
+        annotations:
+          summary: "Replications whose target lacks data: {{ $value }}. Run 'quorate replication status'."
       - alert: QuorateImportStalled
         expr: quorate_import_stalled > 0
         for: 5m

@@ -507,7 +507,12 @@ pub const NAMED: &[Bug] = &[
         "the copy is rejected",
     ),
     test(
-        ("import-trusts-hiding-origin", "An import from MinIO finishes by itself."),
+        ("differences-forgotten", "The status ignores the findings of a verification."),
+        ("strong", "foreign_store::verification_reports_each_difference_once"),
+        "the status omits a missing object",
+    ),
+    test(
+        ("import-trusts-hiding-origin", "An import finishes although MinIO has hidden a key."),
         ("strong", "foreign_store::import_from_a_store_that_hides_keys_waits_for_the_operator"),
         "a hidden key is left behind",
     ),

@@ -158,6 +158,8 @@ def test_versions_arrive_exactly_and_a_verification_repairs_a_loss(pair):
 
     lost = it.remote.head_object(Bucket=it.copy, Key="large")["VersionId"]
     it.remote.delete_object(Bucket=it.copy, Key="large", VersionId=lost)
+    assert verify(it.node, it.bucket) == (1, {"large": "missing"})
+    assert not await_state(it.node, it.bucket, lambda found: found["condition"] == "differs")["caught_up"]
     assert verify(it.node, it.bucket, "--repair") == (1, {"large": "missing"})
     catch_up(it.node, it.bucket)
     assert verify(it.node, it.bucket) == (0, {})

@@ -17,7 +17,7 @@ use quorate_registry::identities::Secret;
 use quorate_registry::settings::ReplicationRule;
 use quorate_registry::{BucketRecord, RemoteBucket, Target};
 use quorate_sync::bucket_import::{ImportOptions, ImportPhase, ImportStatus, Importer};
-use quorate_sync::bucket_replication::{Replicator, VerifyReplicasRequest};
+use quorate_sync::bucket_replication::{ReplicationCondition, Replicator, VerifyReplicasRequest};
 
 use crate::strong::harness::{TestCluster, key, with_cluster};
 
@@ -229,5 +229,9 @@ fn verification_reports_each_difference_once() {
         keys.sort_unstable();
         assert_eq!((&found.error, found.destination_objects), (&None, 5));
         assert_eq!(keys, ["a", "absent", "b", "c", "dir/d", "e"]);
+        let other = Replicator::new(harness.node(2).catalog.clone(), Arc::new(Store::Finite));
+        let state = Box::pin(other.report(None)).await.unwrap().replications.remove(0);
+        assert_eq!(state.condition, ReplicationCondition::Differs, "{state:?}");
+        assert!(state.last_error.unwrap().contains("2 differences"));
     });
 }

@@ -35,6 +35,7 @@ use quorate_catalog::{
 use quorate_registry::settings::{Purpose, ReplicationRule, Subscription};
 use quorate_registry::{BucketRecord, Registry, RegistryError};
 
+use super::differences::{DIFFERENCES_PREFIX, KnownDifferences};
 use super::entry_coverage::EntryCoverage;
 use super::metrics::BACKFILL_QUEUED;
 use super::rejections::{REJECTIONS_PREFIX, Rejections};
@@ -164,7 +165,7 @@ impl Backfill {
     /// Advances each scan by one page.
     async fn step(&mut self) -> NextStep {
         let registry = self.catalog.registry().clone();
-        let checkpoints = [DOCUMENT_PREFIX, ENTRY_COVERAGE_PREFIX, REJECTIONS_PREFIX]
+        let checkpoints = [DOCUMENT_PREFIX, ENTRY_COVERAGE_PREFIX, REJECTIONS_PREFIX, DIFFERENCES_PREFIX]
             .map(|it| registry.document_names(it))
             .concat();
         if (!registry.has_subscriptions() && checkpoints.is_empty()) || !self.is_responsible() {
@@ -185,7 +186,8 @@ impl Backfill {
             for subscription in &subscriptions {
                 let entries =
                     EntryCoverage { catalog: &self.catalog, bucket: &bucket, subscription };
-                needed.insert(entries.document_name());
+                let differences = KnownDifferences { catalog: &self.catalog, bucket: &bucket, subscription };
+needed.extend([entries.document_name(), differences.document_name()]);
                 needed.insert(Rejections::of(&registry, &bucket, subscription).name);
                 needed.extend(
                     needs_backfill(subscription).then(|| document_name(&bucket, subscription)),

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use prometheus::{IntCounter, IntCounterVec};
+use prometheus::{IntCounter, IntCounterVec, IntGaugeVec};
 
 use quorate_base::env::metrics;
 
@@ -34,5 +34,14 @@ pub(super) static ENTRIES_SKIPPED: LazyLock<IntCounterVec> = LazyLock::new(|| {
         "quorate_replication_entries_left_out_total",
         "Changes of key-value entries that were not sent, because the target cannot receive them.",
         &["target"],
+    )
+});
+
+pub(super) static PROBLEMS: LazyLock<IntGaugeVec> = LazyLock::new(|| {
+    metrics::gauges(
+        "quorate_replication_problems",
+        "Replications whose target lacks data that no backlog shows. The condition is damaged, \
+         incomplete, objects_only or differs. One member counts them, and the others report 0.",
+        &["condition"],
     )
 });

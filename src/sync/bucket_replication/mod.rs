@@ -6,6 +6,7 @@
 //! queues objects that are older than a rule, and a verification compares both sides.
 
 mod backfill;
+mod differences;
 mod entry_coverage;
 pub mod exact;
 mod listing_cursor;

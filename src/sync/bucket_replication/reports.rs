@@ -35,6 +35,8 @@ pub enum ReplicationCondition {
     Failing,
     /// The target has rejected changes, which are not retried.
     Incomplete,
+    /// A verification found missing or different objects, which have not been queued again.
+    Differs,
     /// The target does not receive the bucket's key-value entries.
     ObjectsOnly,
     /// The target has lost the data of some versions.

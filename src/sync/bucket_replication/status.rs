@@ -15,8 +15,10 @@ use quorate_registry::settings::{KvMode, Purpose, Subscription};
 use quorate_registry::{BucketRecord, RegistryError};
 
 use super::backfill::BackfillProgress;
+use super::differences::KnownDifferences;
 use super::entry_coverage::EntryCoverage;
 use super::exact::EntryObstacle;
+use super::metrics::PROBLEMS;
 use super::rejections::describe_rejections;
 use super::replicator::Replicator;
 use super::reports::{
@@ -108,6 +110,7 @@ impl Replicator {
         let rules = subscription.replication_rules().iter().filter(|it| it.enabled).count() as u64;
         let left_out = describe_left_out(entries, mode).filter(|_| has_entries == Some(true));
         let rejections = describe_rejections(self.catalog.registry(), bucket, subscription);
+let differences = KnownDifferences { catalog: &self.catalog, bucket, subscription };
         let oldest = backlog.and_then(|backlog| backlog.oldest);
         let mut state = ReplicationState {
             bucket: bucket.name.to_string(),
@@ -127,6 +130,7 @@ impl Replicator {
             (Condition::Damaged, describe_damage(&state)),
             (Condition::Incomplete, rejections),
             (Condition::ObjectsOnly, left_out),
+(Condition::Differs, differences.describe()),
         ];
         for (condition, message) in problems.into_iter().filter(|(_, it)| it.is_some()) {
             state.add_finding(condition, message);
@@ -135,6 +139,41 @@ impl Replicator {
             state.add_finding(condition, None);
         }
         state
+    }
+
+    /// Counts the replications of `buckets` in each condition that no backlog shows. It sends no
+    /// request, because other services charge for requests.
+    pub(crate) fn publish_problems(&self, buckets: &[Arc<BucketRecord>]) {
+        let mut found = Vec::new();
+        for bucket in buckets {
+            let subscriptions = bucket.settings.subscriptions.of(Purpose::Replication);
+            found.extend(subscriptions.flat_map(|it| self.known_problems(bucket, it)));
+        }
+        for (condition, label) in [
+            (Condition::Damaged, "damaged"),
+            (Condition::Incomplete, "incomplete"),
+            (Condition::ObjectsOnly, "objects_only"),
+            (Condition::Differs, "differs"),
+        ] {
+            let count = found.iter().filter(|it| **it == condition).count();
+            PROBLEMS.with_label_values(&[label]).set(i64::try_from(count).unwrap_or(i64::MAX));
+        }
+    }
+
+    fn known_problems(&self, bucket: &BucketRecord, subscription: &Subscription) -> Vec<Condition> {
+        let catalog = &self.catalog;
+        let destination = self.destination(bucket, &subscription.target).ok();
+        let damaged = destination.and_then(|it| it.peer.damaged_versions()).unwrap_or(0);
+        let rejections = describe_rejections(catalog.registry(), bucket, subscription);
+        let left_out = EntryCoverage { catalog, bucket, subscription }.left_out();
+        let differences = KnownDifferences { catalog, bucket, subscription }.describe();
+        let problems = [
+            (damaged > 0).then_some(Condition::Damaged),
+            rejections.map(|_| Condition::Incomplete),
+            left_out.map(|_| Condition::ObjectsOnly),
+            differences.map(|_| Condition::Differs),
+        ];
+        problems.into_iter().flatten().collect()
     }
 
     /// Starts a backfill that queues every object that the bucket's rules select.
@@ -150,6 +189,10 @@ impl Replicator {
         let (record, subscriptions) = self.subscriptions(bucket, request.target.as_deref())?;
         let ids: Vec<_> = subscriptions.iter().map(|subscription| subscription.id).collect();
         self.catalog.registry().request_resync(&record, &ids).boxed().await?;
+for subscription in &subscriptions {
+let known = KnownDifferences { catalog: &self.catalog, bucket: &record, subscription };
+known.clear().boxed().await?;
+}
         let report = self.report(Some(bucket)).await?;
         self.start_healing(record, subscriptions, &report).boxed().await;
         Ok(report)

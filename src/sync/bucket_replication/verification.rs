@@ -17,6 +17,7 @@ use quorate_registry::BucketRecord;
 use quorate_registry::settings::{Purpose, Subscription};
 
 use super::backfill::common_prefix;
+use super::differences::KnownDifferences;
 use super::exact::{self, CompareOptions, Comparison, DataOptions, DataReport, DifferenceKind};
 use super::metrics::DIFFERENCES;
 use super::plain;
@@ -129,6 +130,12 @@ impl Replicator {
                 .boxed()
                 .await
                 .err();
+let known = KnownDifferences { catalog: &self.catalog, bucket: &bucket, subscription };
+let recorded = known.record(&result).boxed().await;
+if let Err(error) = recorded {
+result.error = Some(format!("cannot record the result: {error}"));
+result.objects_only = false;
+}
             DIFFERENCES.with_label_values(&[&result.target]).inc_by(result.differing);
             report.lock().targets.push(result);
         }

@@ -21,10 +21,11 @@ function finding({ code, level, summary, next }) {
 /** @type {(it: any, place: number, all: { next: string }[]) => any} */
 const withoutRepeatedAdvice = (it, place, all) => (all.findIndex(({ next }) => next === it.next) < place ? { ...it, next: '' } : it);
 
-function health({ health: { level, summary, findings }, next }) {
+function health({ health: { level, findings }, nodes, next }) {
   const { word, tone } = HEALTH[level];
-  // The summary counts past verifications, which would contradict the tile during an outage.
-  const shown = summary.split(' · ').filter((part) => !part.includes('verified in sync')).join(' · ');
+  // The node's summary counts past verifications, which would contradict the tile during an outage.
+  const members = nodes.filter(isMember);
+  const shown = `${members.filter((node) => node.liveness === 'up').length}/${members.length} nodes up`;
   return h('section.card.verdict', { class: tone, 'aria-label': 'Health' },
     h('p', null, h('strong', null, word), h('span.note', null, shown)),
     findings.length > 0 && h('ul.findings', null, findings.map(withoutRepeatedAdvice).map(finding)),

@@ -19,7 +19,7 @@ import { actions, badge, button, card, note, table } from './widgets.js';
 const POLL_MILLISECONDS = 500;
 const SWITCH = [{ value: '', label: 'not set' }, 'Enabled', 'Disabled'];
 /** @type {Record<string, string | undefined>} */
-const TONES = { caught_up: 'good', replicating: 'info', backfilling: 'info', failing: 'bad', damaged: 'bad', incomplete: 'warn', objects_only: 'warn', unknown: 'warn' };
+const TONES = { caught_up: 'good', replicating: 'info', backfilling: 'info', failing: 'bad', damaged: 'bad', differs: 'bad', incomplete: 'warn', objects_only: 'warn', unknown: 'warn' };
 
 /** @param {State} state */
 function stateBadge({ condition, backfill }) {

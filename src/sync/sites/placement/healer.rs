@@ -62,8 +62,11 @@ impl Healer {
         let (registry, clock) = (placements.catalog.registry(), placements.clock());
         let mut earlier = std::mem::take(&mut self.schedules);
         if !placements.is_first_member() || registry.unready().is_some() {
+self.replicator.publish_problems(&[]);
             return NextStep::after(INTERVAL);
         }
+        // Only this member learns regularly about the damage at the targets.
+        self.replicator.publish_problems(&registry.subscribed_buckets());
         for bucket in registry.subscribed_buckets() {
             let all = bucket.settings.subscriptions.iter();
             let subscriptions: Vec<&Subscription> = all
