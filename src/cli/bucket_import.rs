@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use clap::Subcommand;
 
 use quorate_admin::admin_api::{
-    CancelImportRequest, StartImportReport, StartImportRequest, endpoints,
+    BucketImportReport, CancelImportRequest, StartImportReport, StartImportRequest, endpoints,
 };
 use quorate_base::env::{Clock, OsClock};
 use quorate_base::types::{ByteCount, counted};
@@ -137,7 +137,8 @@ async fn wait(
     let clock = OsClock::new();
     let deadline = timeout.map(|seconds| clock.monotonic() + Duration::from_secs(seconds));
     loop {
-        let status = admin.call(endpoints::GET_IMPORT, [name], &()).await?;
+        let report = admin.call(endpoints::GET_IMPORT, [name], &()).await?;
+        let status = &report.status;
         let exit = match status.state {
             ImportPhase::Finished | ImportPhase::Ready => Exit::Ok,
             ImportPhase::Cancelled => Exit::Failed,
@@ -148,7 +149,7 @@ async fn wait(
                 continue;
             }
         };
-        return Ok(Report::formatted(output, &status, render)?.exit(exit));
+        return Ok(Report::formatted(output, &report, render)?.exit(exit));
     }
 }
 
@@ -176,13 +177,13 @@ fn render_start(report: &StartImportReport) -> String {
     text + &format!("Next: quorate bucket import wait {bucket}\n")
 }
 
-fn render_list(all: &[ImportStatus]) -> String {
+fn render_list(all: &[BucketImportReport]) -> String {
     if all.is_empty() {
         return "There are no imports.\nNext: quorate bucket import NAME --from TARGET\n"
             .to_owned();
     }
     let mut table = Table::new(&["Bucket", "Origin", "State", ">Copied", "Started", "Problem"]);
-    for status in all {
+    for BucketImportReport { status, .. } in all {
         table.row([
             status.bucket.clone(),
             status.target.clone(),
@@ -203,7 +204,7 @@ fn render_pass(pass: &PassCounts) -> String {
     )
 }
 
-fn render(status: &ImportStatus) -> String {
+fn render(BucketImportReport { status, warnings }: &BucketImportReport) -> String {
     let ImportStatus { bucket, target, state, .. } = status;
     let lines = [
         ("State", Some(state.name().to_owned())),
@@ -221,6 +222,7 @@ fn render(status: &ImportStatus) -> String {
     );
     let problems = &status.last_pass.as_ref().unwrap_or(&status.current_pass).problems;
     text.extend(problems.iter().map(|it| format!("  {}: {}\n", it.key, it.reason)));
+    text.extend(warnings.iter().map(|warning| format!("Warning: {warning}.\n")));
     text + &match state {
         ImportPhase::Finished => "The bucket no longer uses its origin.\n".to_owned(),
         ImportPhase::Cancelled => {

@@ -114,7 +114,7 @@ fn describe_state(state: &ReplicationState) -> String {
         ReplicationCondition::Disabled => "disabled",
         ReplicationCondition::Failing => "failing",
         ReplicationCondition::Incomplete => "incomplete",
-ReplicationCondition::Differs => "differs",
+        ReplicationCondition::Differs => "differs",
         ReplicationCondition::ObjectsOnly => "objects only",
         ReplicationCondition::Damaged => "damaged",
         ReplicationCondition::Unknown | ReplicationCondition::Other => "unknown",

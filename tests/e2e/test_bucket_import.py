@@ -71,12 +71,9 @@ class Migration:
         return self.command(self.name, "--from", self.name, *flags)
 
     def finish(self):
-        """Lifts the bandwidth limit, and waits for the end of the import, which MinIO needs confirmed."""
+        """Lifts the bandwidth limit, and waits for the end of the import."""
         self.start()
-        server = self.old.head_bucket(Bucket=self.name)["ResponseMetadata"]["HTTPHeaders"].get("server")
-        if server == "MinIO":
-            assert "report/page" in self.command("wait", self.name, "--timeout", "80", code=3)["error"]
-        status = self.command("finish" if server == "MinIO" else "wait", self.name, "--timeout", "80")
+        status = self.command("wait", self.name, "--timeout", "80")
         assert status["state"] == "finished", status
         return status
 

@@ -94,7 +94,10 @@ def test_objects_that_minio_served_without_listing_them_are_kept(
 
     for key in objects:
         m.new.head_object(**m.at(key))
-    m.finish()
+    m.start()
+    assert "report/page" in m.command("wait", m.name, "--timeout", "80", code=3)["error"]
+    status = m.command("finish", m.name, "--timeout", "80")
 
+    assert (status["state"], status["warnings"]) == ("finished", warnings)
     assert stored(m.new, m.name) == objects
     assert "report/page" in warnings[0]

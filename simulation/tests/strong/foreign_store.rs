@@ -187,6 +187,7 @@ fn import_keeps_the_unlisted_objects_that_it_served() {
 fn import_from_a_store_that_hides_keys_waits_for_the_operator() {
     with_cluster(97, Level::Strong, |harness| async move {
         let import = Import::start(harness, Store::Minio).await;
+        import.head("a/large").await;
 
         let status = import.scan().await;
 
@@ -195,8 +196,29 @@ fn import_from_a_store_that_hides_keys_waits_for_the_operator() {
         import.head("a/small").await;
         Box::pin(import.importers[1].finish(&import.bucket())).await.unwrap();
         assert_eq!(import.scan().await.state, ImportPhase::Finished);
-        assert_eq!(import.keys().await[..2], ["a", "a/small"]);
+        assert_eq!(import.keys().await[..3], ["a", "a/large", "a/small"]);
     });
+}
+
+#[test]
+fn small_hidden_key_holds_an_import_and_an_ordinary_import_ends_with_a_warning() {
+    for (read, expected) in [("a/small", ImportPhase::Comparing), ("dir/d", ImportPhase::Finished)]
+    {
+        with_cluster(98, Level::Strong, move |harness| async move {
+            let import = Import::start(harness, Store::Minio).await;
+            let (importer, automatic) = (&import.importers[0], ImportOptions::default());
+            let manual = ImportOptions { manual_finish: true, ..automatic };
+            Box::pin(importer.start(&import.bucket(), "old", manual)).await.unwrap();
+            assert_eq!(import.scan().await.state, ImportPhase::Ready);
+
+            import.head(read).await;
+            Box::pin(importer.start(&import.bucket(), "old", automatic)).await.unwrap();
+
+            let status = import.scan().await;
+            assert_eq!(status.state, expected, "{read}: {status:?}");
+            assert!(importer.warnings("tests").concat().contains("report/page"));
+        });
+    }
 }
 
 #[test]

@@ -12,7 +12,7 @@ use http::{Method, StatusCode};
 use quorate_access::audit::trace::{TraceQuery, TraceReport};
 use quorate_registry::ExportFile;
 use quorate_registry::settings::RateLimitsChange;
-use quorate_sync::bucket_import::{CancelReport, ImportStatus};
+use quorate_sync::bucket_import::CancelReport;
 use quorate_sync::bucket_replication::{
     ReplicaVerification, ReplicationReport, ResyncRequest, VerifyReplicasRequest,
 };
@@ -44,7 +44,9 @@ use super::identity::{
     SetAccessKeyRequest, SetGroupRequest, SetPolicyRequest, SetProviderRequest, SetRoleRequest,
     SetUserRequest, UserInfo,
 };
-use super::imports::{CancelImportRequest, StartImportReport, StartImportRequest};
+use super::imports::{
+    BucketImportReport, CancelImportRequest, StartImportReport, StartImportRequest,
+};
 use super::layout::CommitRequest;
 use super::links::LinksReport;
 use super::model::{ClusterStatus, HintsReport, Location, RingReport};
@@ -257,14 +259,14 @@ endpoints! {
         /// Change a bucket's owner.
         SET_BUCKET_OWNER: POST "/v1/buckets/{name}/owner", Body<SetOwnerRequest> => OK OwnerReport;
         /// List the running and ended imports.
-        LIST_IMPORTS: GET "/v1/imports", () => OK Vec<ImportStatus>;
+        LIST_IMPORTS: GET "/v1/imports", () => OK Vec<BucketImportReport>;
         /// Import a bucket from a target.
         START_IMPORT: POST "/v1/buckets/{name}/import",
             Body<StartImportRequest> => OK StartImportReport;
         /// Show the progress of an import.
-        GET_IMPORT: GET "/v1/buckets/{name}/import", () => OK ImportStatus;
+        GET_IMPORT: GET "/v1/buckets/{name}/import", () => OK BucketImportReport;
         /// Start the last comparison.
-        FINISH_IMPORT: POST "/v1/buckets/{name}/import/finish", () => OK ImportStatus;
+        FINISH_IMPORT: POST "/v1/buckets/{name}/import/finish", () => OK BucketImportReport;
         /// End an import early.
         CANCEL_IMPORT: POST "/v1/buckets/{name}/import/cancel",
             Body<CancelImportRequest> => OK CancelReport;

@@ -24,6 +24,18 @@ pub struct StartImportRequest {
     pub again: bool,
 }
 
+/// The state of a bucket's import, with the limits of its comparison.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename = "ImportStatus")]
+pub struct BucketImportReport {
+    /// The state of the import.
+    #[serde(flatten)]
+    pub status: ImportStatus,
+    /// The kinds of objects that the bucket may lack even in the state `finished`.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+}
+
 /// An import that has just been started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StartImportReport {

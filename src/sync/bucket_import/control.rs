@@ -192,7 +192,8 @@ impl Importer {
             let Some(next) = page.next else { break };
             (position.cursor, position.after) = (next, page.last_key);
         }
-        if self.origin_of(bucket)?.hides_keys().await? {
+        let is_suspect = self.progress(bucket.id).is_some_and(|it| it.has_served_unlisted);
+        if is_suspect && self.origin_of(bucket)?.hides_keys().await? {
             return Err(ImportError::Conflict(HIDDEN_KEYS.to_owned()));
         }
         loss.complete = true;

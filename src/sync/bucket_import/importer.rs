@@ -211,7 +211,7 @@ impl Importer {
             // The scan copies the object if this node is too busy now.
             drop(self.start_copy(bucket, (key, size), BACKGROUND_COPIES_MAX));
         } else {
-            match self.copy_object(bucket, key, size).await {
+            match self.copy_for_read(bucket, key, object.size).await {
                 Ok(CopyOutcome::Absent) => return Ok(OriginRead::Absent),
                 Ok(CopyOutcome::Copied | CopyOutcome::Superseded) => return Ok(OriginRead::Copied),
                 // The object stays readable although a quota or a full disk prevents its copy.
@@ -228,6 +228,14 @@ impl Importer {
         Ok(OriginRead::Remote(object, Arc::new(reader)))
     }
 
+    async fn copy_for_read(&self, bucket: &BucketRecord, key: &Key, size: u64) -> CopyResult {
+        let outcome = self.copy_object(bucket, key, Some(size)).await?;
+        if outcome == CopyOutcome::Copied {
+            Box::pin(self.note_if_hidden(bucket, key, size)).await;
+        }
+        Ok(outcome)
+    }
+
     async fn describe_object(
         &self,
         bucket: &BucketRecord,
@@ -238,7 +246,7 @@ impl Importer {
         // A small object must be copied anyway, and a listing can cost the origin more than that copy.
         let is_copied = object.size <= AWAITED_BYTES_MAX
             && !has_bug("import-forgets-served-keys")
-            && self.copy_object(bucket, key, Some(object.size)).await == Ok(CopyOutcome::Copied);
+            && self.copy_for_read(bucket, key, object.size).await == Ok(CopyOutcome::Copied);
         if !is_copied {
             self.keep_served(bucket, key, object.size).await?;
         }

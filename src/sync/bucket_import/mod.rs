@@ -13,7 +13,7 @@
 //! 4. An import ends by itself only after a complete pass over the origin has found every key
 //!    settled. The pass does not depend on the order in which the origin lists.
 //! 5. An object that a client has read is kept, even if the origin does not list it.
-//! 6. An import from an origin that hides keys ends only at the request of the operator.
+//! 6. Once MinIO is seen to hide a key, the import ends only at the request of the operator.
 //!
 //! # Failure cases
 //! - *The origin is unreachable.* Requests that need it fail with 503. Other requests are served.

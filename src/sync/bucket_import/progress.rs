@@ -27,8 +27,13 @@ pub(super) const TEXT_CHARS_MAX: usize = 1024;
 
 /// The reason that a clean comparison with MinIO proves nothing about some keys.
 pub(super) const HIDDEN_KEYS: &str = "MinIO lists no key such as 'report/page' while 'report' \
-    exists or has versions; read each such key through this cluster, and then confirm the end \
-    with 'quorate bucket import finish'";
+    exists or has versions, so such a key is copied only if a client reads it before the import \
+    ends, which --manual-finish delays";
+
+/// The obstacle of an import whose origin has served such a key.
+const HIDDEN_KEY_SEEN: &str = "a client has read a key that MinIO does not list, such as \
+    'report/page' beside 'report', so there may be more; read each of them through this cluster, \
+    and then run 'quorate bucket import finish'";
 
 /// The operator's choices for an import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,6 +150,8 @@ pub(super) struct Progress {
     pub(super) is_unsorted: bool,
     /// Whether the origin is known to omit keys that no request can discover.
     pub(super) hides_keys: bool,
+    /// Whether the origin has served a key that it did not list.
+    pub(super) has_served_unlisted: bool,
     /// Whether the operator has asked for the end of the import.
     pub(super) is_confirmed: bool,
     /// The keys and sizes of objects that clients have read, and that the origin may not list.
@@ -174,7 +181,10 @@ impl Progress {
 
     /// Returns whether only the operator can know that no key is missing.
     pub(super) fn needs_confirmation(&self) -> bool {
-        self.hides_keys && !self.is_confirmed && !has_bug("import-trusts-hiding-origin")
+        self.hides_keys
+            && self.has_served_unlisted
+            && !self.is_confirmed
+            && !has_bug("import-trusts-hiding-origin")
     }
 
     /// Returns whether the latest complete pass left no key vacant.
@@ -285,8 +295,16 @@ impl Importer {
             position: progress.after,
             current_pass: progress.current,
             last_pass: progress.last,
-            error: progress.error.or_else(|| is_held.then(|| HIDDEN_KEYS.to_owned())),
+            error: progress.error.or_else(|| is_held.then(|| HIDDEN_KEY_SEEN.to_owned())),
         })
+    }
+
+    /// Returns the limits of the comparison with the origin, which remain after the import has ended.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn warnings(&self, bucket: &str) -> Vec<String> {
+        let progress = self.registry().bucket(bucket).and_then(|it| self.progress(it.id));
+        progress.iter().filter(|it| it.hides_keys).map(|_| HIDDEN_KEYS.to_owned()).collect()
     }
 
     /// Returns the states of the running and ended imports, sorted by bucket name.

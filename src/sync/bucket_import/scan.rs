@@ -190,8 +190,8 @@ impl Scan {
         if is_first_page {
             // An older release stores a key instead of a cursor, and may have skipped earlier keys.
             self.progress.rewind();
-            if self.progress.passes > 0 && !self.progress.is_confirmed {
-                self.progress.hides_keys |= self.importer.origin_of(bucket)?.hides_keys().await?;
+            if self.progress.passes > 0 && !self.progress.hides_keys {
+                self.progress.hides_keys = self.importer.origin_of(bucket)?.hides_keys().await?;
             }
         }
         let page = match self.importer.examine_page(bucket, &self.progress).await {
@@ -373,11 +373,14 @@ impl Scan {
             // Another node's scan may already have decided the outcome. A key that a client has read
             // since the last page needs another pass.
             let unlisted = std::mem::take(&mut stored.unlisted);
-            let outcome = stored.outcome.or_else(|| own.outcome.filter(|_| unlisted.is_empty()));
-            *stored = Progress { unlisted, outcome, ..own.clone() };
-            Ok(outcome)
+            let Progress { outcome, has_served_unlisted, .. } = *stored;
+            *stored = Progress { unlisted, has_served_unlisted, ..own.clone() };
+            let may_end = stored.unlisted.is_empty() && !stored.needs_confirmation();
+            stored.outcome = outcome.or_else(|| own.outcome.filter(|_| may_end));
+            Ok((stored.outcome, has_served_unlisted))
         };
-        self.progress.outcome = self.importer.change_progress(self.bucket, store).await?;
+        (self.progress.outcome, self.progress.has_served_unlisted) =
+            self.importer.change_progress(self.bucket, store).await?;
         self.last_checkpoint = self.importer.clock().monotonic();
         Ok(())
     }

@@ -90,6 +90,21 @@ impl Importer {
         }
     }
 
+    /// Records a key that a client's read has copied, if the origin has hidden it from the scan. A key
+    /// ahead of the scan is not checked, because that would cost a listing for every read.
+    pub(super) async fn note_if_hidden(&self, bucket: &BucketRecord, key: &Key, size: u64) {
+        let is_missed = self.progress(bucket.id).is_some_and(|it| {
+            !it.has_served_unlisted && (it.passes > 0 || key.as_str() < it.after.as_str())
+        });
+        if !is_missed || !key.as_str().contains('/') {
+            return;
+        }
+        let Ok(origin) = self.origin_of(bucket) else { return };
+        if !origin.lists(key).await {
+            self.record_unlisted(bucket, key, size).await;
+        }
+    }
+
     /// Adds `key` to the progress, and returns whether that succeeded.
     async fn record_unlisted(&self, bucket: &BucketRecord, key: &Key, size: u64) -> bool {
         let record = |progress: &mut Progress| {
@@ -97,6 +112,7 @@ impl Importer {
                 return Err(ImportError::Conflict("the import accepts no more keys".to_owned()));
             }
             progress.unlisted.insert(key.as_str().to_owned(), size);
+            progress.has_served_unlisted = true;
             Ok(())
         };
         // The scan of an older release would drop the record.

@@ -165,9 +165,10 @@ impl Backfill {
     /// Advances each scan by one page.
     async fn step(&mut self) -> NextStep {
         let registry = self.catalog.registry().clone();
-        let checkpoints = [DOCUMENT_PREFIX, ENTRY_COVERAGE_PREFIX, REJECTIONS_PREFIX, DIFFERENCES_PREFIX]
-            .map(|it| registry.document_names(it))
-            .concat();
+        let checkpoints =
+            [DOCUMENT_PREFIX, ENTRY_COVERAGE_PREFIX, REJECTIONS_PREFIX, DIFFERENCES_PREFIX]
+                .map(|it| registry.document_names(it))
+                .concat();
         if (!registry.has_subscriptions() && checkpoints.is_empty()) || !self.is_responsible() {
             self.scans.clear();
             return NextStep::after(IDLE_INTERVAL);
@@ -186,8 +187,9 @@ impl Backfill {
             for subscription in &subscriptions {
                 let entries =
                     EntryCoverage { catalog: &self.catalog, bucket: &bucket, subscription };
-                let differences = KnownDifferences { catalog: &self.catalog, bucket: &bucket, subscription };
-needed.extend([entries.document_name(), differences.document_name()]);
+                let differences =
+                    KnownDifferences { catalog: &self.catalog, bucket: &bucket, subscription };
+                needed.extend([entries.document_name(), differences.document_name()]);
                 needed.insert(Rejections::of(&registry, &bucket, subscription).name);
                 needed.extend(
                     needs_backfill(subscription).then(|| document_name(&bucket, subscription)),

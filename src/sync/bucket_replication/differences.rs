@@ -48,7 +48,8 @@ impl KnownDifferences<'_> {
     pub(super) async fn record(self, result: &ReplicaComparison) -> Result<(), RegistryError> {
         // Damage has its own condition, and an extra object is not a write that the target lacks.
         let damaged = result.data.as_ref().map_or(0, |it| it.damaged);
-        let extra = result.differences.iter().filter(|it| it.kind == ReplicaMismatch::Extra).count();
+        let extra =
+            result.differences.iter().filter(|it| it.kind == ReplicaMismatch::Extra).count();
         let count = result.differing.saturating_sub(damaged + extra as u64);
         let is_complete = result.error.is_none() || result.objects_only;
         if is_complete && (count == 0 || result.queued > 0) {

@@ -101,7 +101,11 @@ impl Replicator {
         Ok((destination, if is_exact { ReplicationMode::Exact } else { ReplicationMode::Plain }))
     }
 
-    pub(super) fn destination(&self, bucket: &BucketRecord, name: &str) -> Result<Arc<Destination>, String> {
+    pub(super) fn destination(
+        &self,
+        bucket: &BucketRecord,
+        name: &str,
+    ) -> Result<Arc<Destination>, String> {
         let registry = self.catalog.registry();
         let target = registry.target(name).ok_or_else(|| {
             format!("the target '{name}' does not exist; add it again with 'quorate target add'")

@@ -110,7 +110,7 @@ impl Replicator {
         let rules = subscription.replication_rules().iter().filter(|it| it.enabled).count() as u64;
         let left_out = describe_left_out(entries, mode).filter(|_| has_entries == Some(true));
         let rejections = describe_rejections(self.catalog.registry(), bucket, subscription);
-let differences = KnownDifferences { catalog: &self.catalog, bucket, subscription };
+        let differences = KnownDifferences { catalog: &self.catalog, bucket, subscription };
         let oldest = backlog.and_then(|backlog| backlog.oldest);
         let mut state = ReplicationState {
             bucket: bucket.name.to_string(),
@@ -130,7 +130,7 @@ let differences = KnownDifferences { catalog: &self.catalog, bucket, subscriptio
             (Condition::Damaged, describe_damage(&state)),
             (Condition::Incomplete, rejections),
             (Condition::ObjectsOnly, left_out),
-(Condition::Differs, differences.describe()),
+            (Condition::Differs, differences.describe()),
         ];
         for (condition, message) in problems.into_iter().filter(|(_, it)| it.is_some()) {
             state.add_finding(condition, message);
@@ -189,10 +189,10 @@ let differences = KnownDifferences { catalog: &self.catalog, bucket, subscriptio
         let (record, subscriptions) = self.subscriptions(bucket, request.target.as_deref())?;
         let ids: Vec<_> = subscriptions.iter().map(|subscription| subscription.id).collect();
         self.catalog.registry().request_resync(&record, &ids).boxed().await?;
-for subscription in &subscriptions {
-let known = KnownDifferences { catalog: &self.catalog, bucket: &record, subscription };
-known.clear().boxed().await?;
-}
+        for subscription in &subscriptions {
+            let known = KnownDifferences { catalog: &self.catalog, bucket: &record, subscription };
+            known.clear().boxed().await?;
+        }
         let report = self.report(Some(bucket)).await?;
         self.start_healing(record, subscriptions, &report).boxed().await;
         Ok(report)

@@ -130,12 +130,12 @@ impl Replicator {
                 .boxed()
                 .await
                 .err();
-let known = KnownDifferences { catalog: &self.catalog, bucket: &bucket, subscription };
-let recorded = known.record(&result).boxed().await;
-if let Err(error) = recorded {
-result.error = Some(format!("cannot record the result: {error}"));
-result.objects_only = false;
-}
+            let known = KnownDifferences { catalog: &self.catalog, bucket: &bucket, subscription };
+            let recorded = known.record(&result).boxed().await;
+            if let Err(error) = recorded {
+                result.error = Some(format!("cannot record the result: {error}"));
+                result.objects_only = false;
+            }
             DIFFERENCES.with_label_values(&[&result.target]).inc_by(result.differing);
             report.lock().targets.push(result);
         }

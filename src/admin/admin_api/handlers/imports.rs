@@ -15,7 +15,9 @@ use crate::admin_api::control::ClusterControl;
 use crate::admin_api::dispatch::{Call, Routes};
 use crate::admin_api::endpoints;
 use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
-use crate::admin_api::imports::{CancelImportRequest, StartImportReport, StartImportRequest};
+use crate::admin_api::imports::{
+    BucketImportReport, CancelImportRequest, StartImportReport, StartImportRequest,
+};
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -63,13 +65,19 @@ fn default_owner(registry: &Registry, target: &str) -> Option<String> {
     account.or_else(only).map(|credential| credential.access_key_id.clone())
 }
 
-async fn list(Call { control, .. }: Call) -> ApiResult<Vec<ImportStatus>> {
-    Ok(importer(&*control)?.statuses())
+fn report(importer: &Importer, status: ImportStatus) -> BucketImportReport {
+    BucketImportReport { warnings: importer.warnings(&status.bucket), status }
 }
 
-async fn status(Call { control, path: [name], .. }: Call<1>) -> ApiResult<ImportStatus> {
-    let status = importer(&*control)?.status(&*bucket(&*control, &name)?);
-    status.ok_or_else(|| {
+async fn list(Call { control, .. }: Call) -> ApiResult<Vec<BucketImportReport>> {
+    let importer = importer(&*control)?;
+    Ok(importer.statuses().into_iter().map(|it| report(&importer, it)).collect())
+}
+
+async fn status(Call { control, path: [name], .. }: Call<1>) -> ApiResult<BucketImportReport> {
+    let importer = importer(&*control)?;
+    let status = importer.status(&*bucket(&*control, &name)?);
+    status.map(|it| report(&importer, it)).ok_or_else(|| {
         AdminError::new(ErrorKind::NotFound, format!("bucket '{name}' has not been imported"))
             .next(format!("quorate bucket import {name} --from TARGET"))
     })
@@ -112,9 +120,10 @@ async fn start(
     Ok(StartImportReport { status, created, owner: actual, warnings })
 }
 
-async fn finish(Call { control, path: [name], .. }: Call<1>) -> ApiResult<ImportStatus> {
+async fn finish(Call { control, path: [name], .. }: Call<1>) -> ApiResult<BucketImportReport> {
     let (importer, bucket) = (importer(&*control)?, bucket(&*control, &name)?);
-    Ok(importer.finish(&bucket).await?)
+    let status = importer.finish(&bucket).await?;
+    Ok(report(&importer, status))
 }
 
 async fn cancel(

@@ -12,7 +12,8 @@ import { actions, badge, button, card, empty, facts, heading, note, sentence, ta
  * @typedef {{ key: string, reason: string }} Problem
  * @typedef {{ objects: number, bytes: number, copied: number, failed: number, newer_in_origin: number, problems: Problem[] }} Pass
  * @typedef {{ bucket: string, target: string, state: string, options: { bandwidth: ?number }, started_unix_ms: number,
- *   ended_unix_ms: ?number, copied_objects: number, copied_bytes: number, current_pass: Pass, last_pass: ?Pass, error: ?string }} Import
+ *   ended_unix_ms: ?number, copied_objects: number, copied_bytes: number, current_pass: Pass, last_pass: ?Pass, error: ?string,
+ *   warnings: string[] }} Import
  * @typedef {{ objects: number, bytes: number, keys: string[], complete: boolean, error: ?string }} Loss
  * @typedef {{ bucket: string, from: string, owner: string, bandwidth: string, manual: boolean }} Choices
  */
@@ -90,6 +91,7 @@ function importCard(it, changed) {
   const offer = (label, act) => button(label, () => act(it).then(changed));
   return card(h('a', { href: to('objects', { bucket: it.bucket }) }, it.bucket), { line: sh`quorate bucket import status ${it.bucket}` },
     isRunning && it.error && h('p.notice.bad', null, sentence(it.error)),
+    it.warnings.map((warning) => note(sentence(warning))),
     facts({
       State: badge(it.state, TONES[it.state]),
       Origin: it.target,

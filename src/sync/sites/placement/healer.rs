@@ -62,7 +62,7 @@ impl Healer {
         let (registry, clock) = (placements.catalog.registry(), placements.clock());
         let mut earlier = std::mem::take(&mut self.schedules);
         if !placements.is_first_member() || registry.unready().is_some() {
-self.replicator.publish_problems(&[]);
+            self.replicator.publish_problems(&[]);
             return NextStep::after(INTERVAL);
         }
         // Only this member learns regularly about the damage at the targets.
