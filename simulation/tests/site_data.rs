@@ -230,6 +230,22 @@ fn rot(site: &Site) {
     panic!("{} does not store the version", site.name);
 }
 
+/// Flips a bit in every row that embeds the first version, and restarts the site.
+fn rot_version_rows(site: &Site) {
+    for node in site.cluster.members() {
+        let mut rows = site.cluster.rows(node);
+        for (_, row) in rows.iter_mut().filter(|(key, _)| key.0 == Family::Versions) {
+            if let Some(position) = row.windows(8).position(|it| it == b"<00><00>") {
+                let mut corrupt = row.to_vec();
+                corrupt[position] ^= 1;
+                *row = corrupt.into();
+            }
+        }
+        site.cluster.put_back(node, rows);
+    }
+    site.start();
+}
+
 #[test]
 fn sites_report_lost_data_and_heal_each_other() {
     with_pair(one_node(), async |pair, [east, west]| {
@@ -295,6 +311,51 @@ fn appended_and_inline_bodies_are_healed() {
             pair.check(site).await?;
         }
         Ok(())
+    });
+}
+
+#[test]
+fn noncurrent_inline_version_is_healed_on_all_replicas() {
+    with_pair(ClusterOptions { nodes: 3, ..one_node() }, async |pair, [east, west]| {
+        pair.create_copy(locked_bucket()).await?;
+        pair.put("key", 100).await?;
+        pair.put("key", 100).await?;
+        pair.sleep(5).await;
+
+        for site in [east, west] {
+            rot_version_rows(site);
+            pair.sleep(8).await;
+            let data = verify(east, VerifyCopiesRequest { deep: true, ..REPAIR }).await?.data;
+
+            let counts = data.as_ref().map(|it| (it.healed, it.damaged));
+            assert_eq!(counts, Some((1, 0)), "{}: {data:?}", site.name);
+            pair.check(site).await?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn body_with_a_manifest_is_healed() {
+    with_pair(one_node(), async |pair, [east, _]| {
+        pair.create_copy(S3Request::bucket(Method::PUT)).await?;
+        // Each append adds an extent, and a record lists at most 64.
+        let mut data = String::new();
+        for number in 0..66 {
+            let piece = format!("<{number:02}>").repeat(1_100);
+            let append = request(Method::PUT, "log")
+                .header("x-amz-write-offset-bytes", data.len().to_string());
+            data += &piece;
+            send(east, append.bytes(piece)).await?;
+        }
+        pair.remember("log", data.into()).await?;
+        pair.sleep(5).await;
+
+        rot(east);
+        let data = verify(east, VerifyCopiesRequest { deep: true, ..REPAIR }).await?.data;
+
+        assert_eq!(data.as_ref().map(|it| (it.healed, it.damaged)), Some((1, 0)), "{data:?}");
+        pair.check(east).await
     });
 }
 

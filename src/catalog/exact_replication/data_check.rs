@@ -16,11 +16,13 @@ use serde::{Deserialize, Serialize};
 use crate::encryption::{Encryption, MasterKeyRef};
 use crate::error::CatalogError;
 use crate::jobs::Pace;
+use crate::row_keys::object_row;
 use crate::rows::{
-    BodyLocation, ObjectRow, StoredObject, VersionId, VersionRow, parse_version_key,
+    BodyLocation, ObjectRow, StoredObject, VersionId, VersionRow, VersionState, parse_version_key,
     versions_prefix,
 };
-use crate::service::Catalog;
+use crate::service::{Catalog, ReplicationParams};
+use crate::versions::version_row;
 use quorate_base::cipher::stored_length;
 use quorate_base::codec::{decode_format, encode_message};
 use quorate_base::env::Monotonic;
@@ -28,7 +30,7 @@ use quorate_base::types::Key;
 use quorate_blob::{Availability, ExtentRef, RoutedExtent};
 use quorate_cluster::membership::facts::VERIFIED_COPY_REVISION;
 use quorate_cluster::tables::{
-    ReadDetail, Record as _, ScanEntry, ScanQuery, ScanVisibility, TableId,
+    ReadDetail, Record as _, RowKey, ScanEntry, ScanQuery, ScanVisibility, TableId,
 };
 use quorate_registry::settings::ReplicationRule;
 use quorate_registry::{BucketRecord, routing_of, shards};
@@ -109,6 +111,8 @@ pub(super) struct LocalBody {
     pub(super) key: Key,
     pub(super) version: VersionId,
     pub(super) object: StoredObject,
+    /// The version row that embeds the data, if that row can be listed but not read.
+    pub(super) unreadable_row: Option<RowKey>,
 }
 
 impl LocalBody {
@@ -126,7 +130,12 @@ impl LocalBody {
             (key, version, stored.object)
         };
         let key = Key::new(key).map_err(|_| invalid())?;
-        Ok(object.filter(|it| it.size > 0).map(|object| Self { key, version, object }))
+        Ok(object.filter(|it| it.size > 0).map(|object| Self {
+            key,
+            version,
+            object,
+            unreadable_row: None,
+        }))
     }
 
     fn stored_size(&self) -> u64 {
@@ -148,6 +157,11 @@ impl LocalBody {
         })
     }
 
+    fn has_data_of(&self, wanted: &DamagedBody) -> bool {
+        self.damaged_at(0)
+            .is_ok_and(|it| it.identity == wanted.identity && it.length == wanted.length)
+    }
+
     /// Returns the extents that the record names directly.
     fn direct_extents(&self, bucket: &BucketRecord) -> Vec<RoutedExtent> {
         match &self.object.body {
@@ -164,6 +178,21 @@ impl LocalBody {
 fn routed_by_id(extents: &[ExtentRef]) -> Vec<RoutedExtent> {
     let routing = |extent: &ExtentRef| Bytes::copy_from_slice(extent.id.as_bytes());
     extents.iter().map(|it| RoutedExtent { extent: *it, routing: routing(it) }).collect()
+}
+
+/// Returns the query for the first page of the rows with a prefix.
+fn scan_of(bucket: &BucketRecord, table: TableId, prefix: Bytes) -> ScanQuery {
+    ScanQuery {
+        table,
+        slices: shards(bucket),
+        from: prefix.clone(),
+        prefix,
+        delimiter: None,
+        max: PAGE_ROWS,
+        n: usize::from(bucket.n),
+        level: bucket.level,
+        shown: ScanVisibility::Ordinary,
+    }
 }
 
 /// A listed version, with the position at which its search continues.
@@ -207,17 +236,8 @@ impl Catalog {
             true => (TableId::Versions, versions_prefix(scope.prefix.as_bytes())),
             false => (TableId::Objects, Bytes::from(scope.prefix.clone())),
         };
-        let query = ScanQuery {
-            table,
-            slices: shards(bucket),
-            from: cursor.from.clone().max(prefix.clone()),
-            prefix,
-            delimiter: None,
-            max: PAGE_ROWS,
-            n: usize::from(bucket.n),
-            level: bucket.level,
-            shown: ScanVisibility::Ordinary,
-        };
+        let from = cursor.from.clone().max(prefix.clone());
+        let query = ScanQuery { from, ..scan_of(bucket, table, prefix) };
         let page = self.coordinator.scan(&query).await?;
         let position = |from: Bytes| {
             let offset = if from == cursor.from { cursor.offset } else { 0 };
@@ -344,10 +364,29 @@ impl Catalog {
         let rows = Box::pin(self.read_version_rows(bucket, (&key, version), detail)).await?;
         let Some((_, contents)) = rows.found else { return Ok(None) };
         let Some(object) = contents.object else { return Ok(None) };
-        let body = LocalBody { key, version, object };
-        let own = body.damaged_at(0)?;
-        let is_same = own.identity == wanted.identity && own.length == wanted.length;
-        Ok(is_same.then_some((body, contents.inline)))
+        let body = LocalBody { key, version, object, unreadable_row: None };
+        Ok(body.has_data_of(wanted).then_some((body, contents.inline)))
+    }
+
+    /// Finds a version row with inline data in a listing, which works even if that data is corrupt.
+    async fn find_embedded_body(
+        &self,
+        bucket: &BucketRecord,
+        wanted: &DamagedBody,
+    ) -> Option<LocalBody> {
+        let (row, replication) = (object_row(bucket, &wanted.key), ReplicationParams::of(bucket));
+        let current = self.read::<ObjectRow>(&row, replication, ReadDetail::Record).await.ok()?;
+        let name = VersionState::of(&current.row?)?.resolve(wanted.version)?;
+        let row = version_row(bucket, &wanted.key, name);
+        let query = ScanQuery {
+            slices: vec![row.routing.clone()],
+            ..scan_of(bucket, row.table, row.sort.clone())
+        };
+        let entry = self.coordinator.scan(&query).await.ok()?.entries.into_iter().next()?;
+        let ScanEntry::Row { sort, record } = entry else { return None };
+        let body = LocalBody::of_row(row.table, &sort, &record).ok()??;
+        (matches!(body.object.body, BodyLocation::Inline { .. }) && body.has_data_of(wanted))
+            .then_some(LocalBody { unreadable_row: Some(row), ..body })
     }
 
     /// Returns the version that `damaged` describes, if it exists and is unreadable now.
@@ -356,8 +395,11 @@ impl Catalog {
         bucket: &BucketRecord,
         damaged: &DamagedBody,
     ) -> Result<Option<LocalBody>, CatalogError> {
-        let found = self.find_local_body(bucket, damaged, ReadDetail::Record).await?;
-        let Some((body, _)) = found else { return Ok(None) };
+        let body = match self.find_local_body(bucket, damaged, ReadDetail::Record).await {
+            Ok(Some((body, _))) => body,
+            Ok(None) => return Ok(None),
+            Err(error) => Box::pin(self.find_embedded_body(bucket, damaged)).await.ok_or(error)?,
+        };
         let is_damaged = self.indexed_state(bucket, &body).await? >= Availability::Unreadable
             || Box::pin(self.read_stored_piece(bucket, &body, damaged.offset)).await.is_err();
         Ok(is_damaged.then_some(body))

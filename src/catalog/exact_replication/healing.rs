@@ -282,7 +282,8 @@ impl ReplicaReceiver<'_> {
             return Err(WRONG_DATA);
         }
         Box::pin(self.check_locked_data(body, object.clone(), inline.clone())).await?;
-        let (row, coordinator) = (object_row(bucket, &body.key), &self.catalog.coordinator);
+        let row = body.unreadable_row.clone().unwrap_or_else(|| object_row(bucket, &body.key));
+        let coordinator = &self.catalog.coordinator;
         let restored = Box::pin(coordinator.refill_inline(&row, bucket.n.into(), inline)).await;
         Ok(restored.map_err(CatalogError::from)?)
     }

@@ -148,6 +148,11 @@ impl Record for VersionRow {
         }
     }
 
+    fn refilled(mut self, data: &Bytes) -> Option<Self> {
+        self.stored.as_mut().filter(|it| it.inline.len() == data.len())?.inline = data.clone();
+        Some(self)
+    }
+
     fn names_extents(&self) -> bool {
         let object = self.stored.as_ref().and_then(|stored| stored.object.as_ref());
         object.is_some_and(|object| !matches!(object.body, BodyLocation::Inline { .. }))

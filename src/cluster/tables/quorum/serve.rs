@@ -142,7 +142,11 @@ impl QuorumCoordinator {
         if self.replica.fetch(&row, partition, ReadDetail::RecordAndBytes).await.is_ok() {
             return ReplicaReply::Refused { reason: "the row is intact".to_owned() };
         }
-        match self.replica.restore_inline(&row, partition, &record, &inline).await {
+        let restored = match row.table.has_bytes_within() {
+            true => self.replica.restore_embedded(&row, partition, &inline).await,
+            false => self.replica.restore_inline(&row, partition, &record, &inline).await,
+        };
+        match restored {
             Ok(()) => ReplicaReply::Row { record: Some(record) },
             Err(error) => ReplicaReply::Refused { reason: error.to_string() },
         }

@@ -127,8 +127,11 @@ impl Coordinator {
         n: usize,
         inline: Bytes,
     ) -> Result<(), ReplicationError> {
-        let read = Box::pin(self.read(row, n, Level::Strong, ReadDetail::Record)).await?;
-        let Some(record) = read.record else { return Ok(()) };
+        let record = match row.table.has_bytes_within() {
+            true => Some(Bytes::new()),
+            false => Box::pin(self.read(row, n, Level::Strong, ReadDetail::Record)).await?.record,
+        };
+        let Some(record) = record else { return Ok(()) };
         let plan = ReplicaPlan::for_row(&self.layout, row, n, Level::All)?;
         let layout = plan.keepers.epoch().0;
         let request = ReplicaRequest::Refill { layout, row: WireRowKey::of(row), record };

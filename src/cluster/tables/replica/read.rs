@@ -176,6 +176,28 @@ impl Replica {
             .await?
     }
 
+    /// Restores the corrupt data that a record embeds, if `data` matches the record's checksum.
+    pub(in crate::tables) async fn restore_embedded(
+        &self,
+        row: &RowKey,
+        partition: Partition,
+        data: &Bytes,
+    ) -> Result<(), ReplicationError> {
+        let (schema, family) = (self.schema(row.table)?, row.table.family());
+        let key = row.stored(partition);
+        self.rows
+            .update(family, key.clone(), |value| {
+                let mut batch = Batch::new();
+                if let Some((flags, record)) = value.and_then(|it| it.split_at_checked(1))
+                    && let Some(record) = schema.refilled(record, data)
+                {
+                    batch.put(family, key.clone(), Bytes::from([flags, &record[..]].concat()));
+                }
+                Ok::<_, ReplicationError>(RowUpdate { batch, outcome: () })
+            })
+            .await?
+    }
+
     /// Scans several ranges of the local replica.
     ///
     /// # Errors

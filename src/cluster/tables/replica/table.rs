@@ -237,6 +237,12 @@ pub trait Record: Format + Clone + PartialEq + Send + Sync + 'static {
         true
     }
 
+    /// Returns the record with its embedded client data replaced by data of the same length.
+    #[doc(hidden)]
+    fn refilled(self, _data: &Bytes) -> Option<Self> {
+        None
+    }
+
     /// Returns whether the record references extents that must live as long as it does.
     fn names_extents(&self) -> bool {
         false
@@ -347,6 +353,12 @@ pub trait Schema: Send + Sync {
 
     /// Decodes the properties of `record` that the engine needs.
     fn record_info(&self, record: &[u8]) -> Result<RecordInfo, FormatError>;
+
+    /// Returns the original bytes of a record whose embedded data is corrupt, if `data` restores them.
+    #[doc(hidden)]
+    fn refilled(&self, _record: &[u8], _data: &Bytes) -> Option<Bytes> {
+        None
+    }
 }
 
 /// The outcome of a merge.
@@ -510,6 +522,13 @@ impl<R: Record> Schema for SchemaOf<R> {
 
     fn upgraded(&self, record: &[u8]) -> Result<Bytes, FormatError> {
         encode_record(&decode_format::<R>(record)?)
+    }
+
+    fn refilled(&self, record: &[u8], data: &Bytes) -> Option<Bytes> {
+        let corrupt = decode_format::<R>(record).ok().filter(|it| !it.is_intact())?;
+        // Any other change of the encoding would contradict the Merkle tree.
+        let is_canonical = encode_record(&corrupt).is_ok_and(|it| it == record);
+        encode_record(&corrupt.refilled(data).filter(|it| is_canonical && it.is_intact())?).ok()
     }
 
     fn record_info(&self, record: &[u8]) -> Result<RecordInfo, FormatError> {
