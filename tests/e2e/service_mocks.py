@@ -92,6 +92,9 @@ class Amazon(Service):
         # botocore adds these headers after it has signed a request.
         later = ("authorization", "content-length", "accept-encoding")
         headers = {name: value for name, value in request.headers.items() if name not in later}
+        # This directive of a read addresses caches, which may remove it.
+        if request.method in ("GET", "HEAD"):
+            headers.pop("cache-control", None)
         path = urllib.parse.quote(urllib.parse.unquote(request.target.partition("?")[0]), safe="/~")
         theirs = AWSRequest(request.method, self.url + path, headers, params=request.query)
         theirs.context["timestamp"] = headers["x-amz-date"]

@@ -360,8 +360,9 @@ impl S3Client {
             let fresh = HeaderValue::from_static("no-cache, no-store");
             headers.entry(header::CACHE_CONTROL).or_insert(fresh);
         }
-        // Squid rewrites this header, which would invalidate a signature that covers it.
-        let unsigned = if self.is_proxied() { headers.remove(header::CACHE_CONTROL) } else { None };
+        // Caches rewrite or remove this header, which would invalidate a signature that covers it.
+        let may_change = self.is_proxied() || request.method.is_safe();
+        let unsigned = if may_change { headers.remove(header::CACHE_CONTROL) } else { None };
         let mut builder = Request::builder().method(request.method).uri(format!(
             "{}{}",
             self.endpoint,
