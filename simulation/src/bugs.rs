@@ -532,6 +532,11 @@ pub const NAMED: &[Bug] = &[
         "an inexact copy counts as completed",
     ),
     test(
+        ("plain-copies-forgotten", "A plain delivery leaves no record for a change of the mode."),
+        ("strong", "confirmations::store_that_denies_listings_gets_a_recorded_plain_copy"),
+        "a plain copy would count as an exact replica",
+    ),
+    test(
         ("bare-status-proves-absence", "A 404 without an error code acknowledges a deletion."),
         ("strong", "confirmations::deletion_stays_pending_after_a_404_without_an_error_code"),
         "a deletion is lost",

@@ -9,7 +9,7 @@ import pytest
 from cluster import Cluster, until
 from programs import stored
 from receivers import target
-from replicas import add_target, await_state, catch_up, new_bucket, replicate, rule, state, status_of, verify
+from replicas import add_target, await_state, catch_up, new_bucket, replicate, rule, settle, state, status_of, verify
 from service_mocks import Request, Response, Service, error
 from squid import Squid
 
@@ -80,6 +80,39 @@ def test_a_delete_marker_waits_for_the_destination(
     catch_up(node, bucket)
     versions = s3.list_object_versions(Bucket=copy)
     assert (len(versions["Versions"]), len(versions.get("DeleteMarkers", []))) == (2, 1)
+
+
+@pytest.mark.lengthy
+def test_plain_copies_are_sent_again_when_the_mode_becomes_exact(cluster: Cluster, s3: Any) -> None:
+    node, bucket, copy = cluster.nodes[0], new_bucket(s3, versioned=True), new_bucket(s3)
+    older = s3.put_object(Bucket=bucket, Key="older than the rule")["VersionId"]
+    replicate(s3, bucket, rule(add_target(node, node.endpoint, copy, cluster.key)))
+    written = {s3.put_object(Bucket=bucket, Key="k", Body=b"%d" % n)["VersionId"] for n in range(3)}
+    assert catch_up(node, bucket)["mode"] == "plain"
+
+    s3.put_bucket_versioning(Bucket=copy, VersioningConfiguration={"Status": "Enabled"})
+
+    assert not await_state(node, bucket, lambda found: found["mode"] == "exact")["caught_up"]
+    assert settle(node, bucket)["condition"] == "incomplete"
+    assert {it["VersionId"] for it in s3.list_object_versions(Bucket=copy)["Versions"]} == {*written, "null"}
+    s3.delete_object(Bucket=bucket, Key="older than the rule", VersionId=older)
+    settle(node, bucket)
+    assert verify(node, bucket) == (1, {"k": "extra"})
+    s3.delete_object(Bucket=copy, Key="k", VersionId="null")
+    assert verify(node, bucket) == (0, {})
+    catch_up(node, bucket)
+    target(node, "remove", copy, "--force")
+
+
+@pytest.mark.lengthy
+def test_a_cache_may_remove_the_directive_of_a_read(cluster: Cluster, service: Intercepted, copy: str) -> None:
+    removed: list[str | None] = []
+    service.intercept = lambda request: removed.append(request.headers.pop("cache-control", None))
+    add_target(cluster.nodes[0], service.url, copy, cluster.key)
+
+    cluster.nodes[0].cli("target", "test", copy)
+
+    assert "no-cache, no-store" in removed
 
 
 @pytest.mark.lengthy

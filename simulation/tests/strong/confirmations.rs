@@ -123,6 +123,24 @@ fn denial_by_a_proxy_causes_no_plain_copy() {
 }
 
 #[test]
+fn store_that_denies_listings_gets_a_recorded_plain_copy() {
+    let script: Script = |request| match request.contains("/copy?") {
+        true => (403, "<Error><Code>AccessDenied</Code></Error>"),
+        false => plain_store(request),
+    };
+    with_cluster(99, Level::Strong, |harness| async move {
+        let source = Source::start(harness, script).await;
+
+        let status = source.put(NewObject::default()).await;
+
+        let requests = source.destination.requests.lock().clone();
+        assert_eq!(status, Some(ReplicationStatus::Completed), "{requests:?}");
+        let records = source.harness.node(1).registry().document_names("local/plain-copies:");
+        assert_eq!(records.len(), 1);
+    });
+}
+
+#[test]
 fn deletion_stays_pending_after_a_404_without_an_error_code() {
     let script: Script = |request| match plain_store(request) {
         (404, _) => (404, "page not found"),

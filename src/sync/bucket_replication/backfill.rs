@@ -38,6 +38,7 @@ use quorate_registry::{BucketRecord, Registry, RegistryError};
 use super::differences::{DIFFERENCES_PREFIX, KnownDifferences};
 use super::entry_coverage::EntryCoverage;
 use super::metrics::BACKFILL_QUEUED;
+use super::plain_copies::{PLAIN_COPIES_PREFIX, PlainCopies};
 use super::rejections::{REJECTIONS_PREFIX, Rejections};
 
 /// The prefix of the names of checkpoints. They are local to a cluster.
@@ -85,14 +86,15 @@ impl BackfillProgress {
         subscription: &Subscription,
     ) -> Option<Self> {
         let requested_unix_ms = subscription.covers_since.0;
-        needs_backfill(subscription).then(|| {
+        let requested = needs_backfill(subscription).then(|| {
             match registry.document::<Self>(&document_name(bucket, subscription)) {
                 Ok(Some(stored)) if stored.requested_unix_ms == requested_unix_ms => {
                     Self::clone(&stored)
                 }
                 _ => Self { requested_unix_ms, ..Self::default() },
             }
-        })
+        });
+        requested.or_else(|| PlainCopies { registry, bucket, subscription }.resend())
     }
 }
 
@@ -106,11 +108,23 @@ fn document_name(bucket: &BucketRecord, subscription: &Subscription) -> String {
     format!("{DOCUMENT_PREFIX}{}:{}", bucket.id, subscription.id)
 }
 
-/// Returns whether the backfill of `subscription` queues `version`.
-fn selects(subscription: &Subscription, version: &ListedVersion) -> bool {
+/// The versions that a scan queues.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Selection {
+    /// The versions of the rules for existing objects.
+    Existing,
+    /// All versions that a rule may have sent before.
+    Sent,
+}
+
+/// Returns whether a scan for `subscription` queues `version`.
+fn selects(subscription: &Subscription, selection: Selection, version: &ListedVersion) -> bool {
     let (key, tags) = (version.head.key.as_str(), &version.head.settings.tags);
     let selects = |rule: &ReplicationRule| {
-        rule.backfills() && rule.matches(key, tags) && (rule.delete_markers || !version.is_marker)
+        let is_resent = selection == Selection::Sent && version.head.modified >= rule.since;
+        (rule.backfills() || is_resent)
+            && rule.matches(key, tags)
+            && (rule.delete_markers || !version.is_marker)
     };
     subscription.purpose() == Purpose::Site || subscription.replication_rules().iter().any(selects)
 }
@@ -138,6 +152,7 @@ type History = (Key, Vec<Option<VersionId>>);
 
 /// The state of one running scan.
 struct Scan {
+    selection: Selection,
     progress: BackfillProgress,
     /// The position of the next page, which can be within the versions of a key.
     next: (Bytes, Option<VersionId>),
@@ -165,10 +180,14 @@ impl Backfill {
     /// Advances each scan by one page.
     async fn step(&mut self) -> NextStep {
         let registry = self.catalog.registry().clone();
-        let checkpoints =
-            [DOCUMENT_PREFIX, ENTRY_COVERAGE_PREFIX, REJECTIONS_PREFIX, DIFFERENCES_PREFIX]
-                .map(|it| registry.document_names(it))
-                .concat();
+        let prefixes = [
+            DOCUMENT_PREFIX,
+            ENTRY_COVERAGE_PREFIX,
+            REJECTIONS_PREFIX,
+            DIFFERENCES_PREFIX,
+            PLAIN_COPIES_PREFIX,
+        ];
+        let checkpoints = prefixes.map(|it| registry.document_names(it)).concat();
         if (!registry.has_subscriptions() && checkpoints.is_empty()) || !self.is_responsible() {
             self.scans.clear();
             return NextStep::after(IDLE_INTERVAL);
@@ -191,6 +210,8 @@ impl Backfill {
                     KnownDifferences { catalog: &self.catalog, bucket: &bucket, subscription };
                 needed.extend([entries.document_name(), differences.document_name()]);
                 needed.insert(Rejections::of(&registry, &bucket, subscription).name);
+                let copies = PlainCopies { registry: &registry, bucket: &bucket, subscription };
+                needed.insert(copies.document_name());
                 needed.extend(
                     needs_backfill(subscription).then(|| document_name(&bucket, subscription)),
                 );
@@ -227,6 +248,10 @@ impl Backfill {
             Box::pin(entries.advance()).await?;
         } else if needs_backfill(subscription) {
             Box::pin(self.advance(bucket, subscription)).await?;
+        } else if let Some(progress) =
+            BackfillProgress::of(self.catalog.registry(), bucket, subscription)
+        {
+            Box::pin(self.advance_resend(bucket, subscription, progress)).await?;
         } else {
             return Ok(entries.needs_confirmation() && Box::pin(entries.confirm()).await?);
         }
@@ -267,8 +292,7 @@ impl Backfill {
                 Box::pin(registry.change_settings_fenced(bucket, |_| Ok(()))).await?;
                 let progress =
                     BackfillProgress::of(registry, bucket, subscription).unwrap_or_default();
-                let next = (Bytes::from(progress.after.clone()), None);
-                Scan { progress, next, unfinished: None, saved: clock.monotonic() }
+                Scan::resume(Selection::Existing, progress, clock.monotonic())
             }
         };
         if Box::pin(scan.queue_page(&self.catalog, bucket, subscription)).await? {
@@ -295,9 +319,39 @@ impl Backfill {
         self.scans.insert(name, scan);
         Ok(())
     }
+
+    /// Queues one page of the versions that may have only a plain copy at an exact destination.
+    async fn advance_resend(
+        &mut self,
+        bucket: &BucketRecord,
+        subscription: &Subscription,
+        progress: BackfillProgress,
+    ) -> Result<(), BackfillError> {
+        let copies = PlainCopies { registry: self.catalog.registry(), bucket, subscription };
+        let (name, now) =
+            (copies.document_name(), self.catalog.coordinator().context().clock.monotonic());
+        let mut scan = match self.scans.remove(&name) {
+            Some(scan) if scan.progress.requested_unix_ms == progress.requested_unix_ms => scan,
+            _ => Scan::resume(Selection::Sent, progress, now),
+        };
+        if Box::pin(scan.queue_page(&self.catalog, bucket, subscription)).await? {
+            return Ok(copies.finish(&scan.progress).await?);
+        }
+        if now.since(scan.saved) >= CHECKPOINT_INTERVAL {
+            copies.save(&scan.progress).await?;
+            scan.saved = now;
+        }
+        self.scans.insert(name, scan);
+        Ok(())
+    }
 }
 
 impl Scan {
+    fn resume(selection: Selection, progress: BackfillProgress, now: Monotonic) -> Self {
+        let next = (Bytes::from(progress.after.clone()), None);
+        Self { selection, progress, next, unfinished: None, saved: now }
+    }
+
     /// Lists and queues the next page. Returns whether it was the last page.
     async fn queue_page(
         &mut self,
@@ -318,7 +372,7 @@ impl Scan {
             let VersionEntry::Version(version) = entry else { continue };
             self.progress.scanned += 1;
             let id = bucket.is_versioned().then_some(version.id);
-            let selected = selects(subscription, &version).then_some(id);
+            let selected = selects(subscription, self.selection, &version).then_some(id);
             match histories.last_mut() {
                 Some((key, ids)) if *key == version.head.key => ids.extend(selected),
                 _ => histories.push((version.head.key.clone(), selected.into_iter().collect())),

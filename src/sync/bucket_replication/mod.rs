@@ -12,6 +12,7 @@ pub mod exact;
 mod listing_cursor;
 mod metrics;
 mod plain;
+mod plain_copies;
 mod rejections;
 mod replicator;
 mod reports;

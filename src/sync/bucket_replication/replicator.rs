@@ -27,6 +27,7 @@ use super::exact::{
     EntryObstacle, ExactError, ExactPeer, SentEntry, probe_entries, send_change, send_entry,
 };
 use super::plain::{Experience, OpenUploads, PlainDelivery, PlainError, existing};
+use super::plain_copies::PlainCopies;
 use super::rejections::Rejections;
 use super::reports::ReplicationMode;
 use super::verification::Verifications;
@@ -98,7 +99,13 @@ impl Replicator {
             (Err(error), _) => return Err(error.to_string()),
         };
         *destination.support.lock() = support;
-        Ok((destination, if is_exact { ReplicationMode::Exact } else { ReplicationMode::Plain }))
+        if !is_exact {
+            return Ok((destination, ReplicationMode::Plain));
+        }
+        let copies = PlainCopies { registry: self.catalog.registry(), bucket, subscription };
+        let started = copies.start_resend(&self.catalog).boxed().await;
+        started.map_err(|error| format!("cannot record that the mode became exact: {error}"))?;
+        Ok((destination, ReplicationMode::Exact))
     }
 
     pub(super) fn destination(
@@ -251,12 +258,31 @@ impl Replicator {
             ReplicationMode::Exact => {
                 send_change(catalog, &destination.peer, request).boxed().await?;
             }
-            ReplicationMode::Plain => {
-                let (client, uploads) = (&destination.client, &self.uploads);
-                let experience = &destination.experience;
-                PlainDelivery { catalog, client, uploads, experience, request }.run().await?;
-            }
+            ReplicationMode::Plain => self.send_plain(&destination, request).boxed().await?,
         }
         Ok(())
+    }
+
+    async fn send_plain(
+        &self,
+        destination: &Destination,
+        request: DeliveryRequest<'_>,
+    ) -> Result<(), DeliveryError> {
+        let Destination { client, experience, support, .. } = destination;
+        let (catalog, uploads) = (&self.catalog, &self.uploads);
+        let sent = PlainDelivery { catalog, client, uploads, experience, request }.run().await;
+        // A gateway that denies every request may have answered the probe too.
+        if matches!(&sent, Err(PlainError::Remote(error)) if error.status() == Some(403)) {
+            let mut support = support.lock();
+            if matches!(*support, Support::PlainUntil(_)) {
+                *support = Support::Unknown;
+            }
+        }
+        sent?;
+        let DeliveryRequest { bucket, subscription, key, .. } = request;
+        let copies = PlainCopies { registry: catalog.registry(), bucket, subscription };
+        let recorded = copies.record(catalog, key.as_str()).boxed().await;
+        recorded
+            .map_err(|error| DeliveryError::Retry(format!("cannot record the plain copy: {error}")))
     }
 }

@@ -36,7 +36,7 @@ fn retry(error: impl ToString) -> ExactError {
 
 impl S3Transport {
     /// Decides whether `rejection` shows that the destination lacks the protocol. A proxy's denial must
-    /// not cause inexact copies, so an unclear response counts only if another product lists the bucket.
+    /// not cause inexact copies, so an unclear response counts only if another product answers a listing.
     async fn classify(&self, rejection: RemoteError) -> ExactError {
         // Amazon S3 takes the request for a malformed form upload.
         if is_invalid_request(&rejection)
@@ -51,6 +51,11 @@ impl S3Transport {
                 retry(format!("a proxy may block POST requests to the destination: {rejection}"))
             }
             Ok(_) => ExactError::Unsupported,
+            // Credentials can be limited to a prefix. A Quorate cluster would have marked its rejection.
+            Err(error) if error.code() == "AccessDenied" && !rejection.code().is_empty() => {
+                ExactError::Unsupported
+            }
+            Err(error) if is_invalid_request(&error) => ExactError::Unsupported,
             Err(error) => retry(error),
         }
     }
