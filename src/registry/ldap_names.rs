@@ -72,13 +72,9 @@ pub fn is_valid_dn(dn: &str) -> bool {
     })
 }
 
-/// Splits a list of distinguished names at its semicolons, as MinIO does. A text with neither a
-/// comma nor a final semicolon is one name, because RFC 2253 allows semicolons inside a name.
+/// Splits a list of distinguished names at its semicolons, as MinIO does.
 #[must_use]
 pub fn split_dn_list(list: &str) -> Vec<&str> {
-    if split(list, ",").count() == 1 && !list.ends_with(';') {
-        return vec![list];
-    }
     split(list, ";").map(str::trim).filter(|dn| !dn.is_empty()).collect()
 }
 
@@ -157,7 +153,6 @@ mod tests {
     #[test]
     fn bases_are_split_and_compared_by_component() {
         assert_eq!(split_dn_list(r"ou=a\;b,dc=x; dc=y;"), [r"ou=a\;b,dc=x", "dc=y"]);
-        assert_eq!(split_dn_list("ou=a;dc=x"), ["ou=a;dc=x"]);
         assert_eq!(split_dn_list("o=a;o=b;"), ["o=a", "o=b"]);
         assert!(may_contain("OU=a, dc=x", "cn=b,ou=a,dc=x") && may_contain("", "dc=x"));
         assert!(!may_contain("ou=a,dc=x", r"cn=b\,ou=a,dc=x"));

@@ -55,12 +55,25 @@ def test_every_base_is_searched(new_cluster: NewCluster, server: OpenLdap) -> No
     assert findings(probe.node, "LDAP_UNREACHABLE") == []
 
 
-def test_a_restriction_outside_the_bases_refuses_the_sign_in(new_cluster: NewCluster, server: OpenLdap) -> None:
-    probe = connect(new_cluster(1), server, MAPPINGS)
+def test_semicolons_can_separate_the_components_of_one_base(new_cluster: NewCluster, server: OpenLdap) -> None:
+    bases = {"user_base_dn": f"ou=people;{BASE}", "group_base_dn": GROUPS.replace(",", ";")}
+    probe = connect(new_cluster(1), server, STAFF, **bases)
 
+    assert probe.write(sign_in(probe.node.endpoint, "ada")) == "ok"
     with pytest.raises(ValueError, match="403"):
-        sign_in(probe.node.endpoint, "ada")
-    wait_for_finding(probe, "cn=guests")
+        sign_in(probe.node.endpoint, "bob")
+    until(lambda: probe.node.metric("quorate_ldap_up") == 1, PATIENCE_SECONDS, probe.node.tail)
+
+
+def test_a_restriction_outside_the_bases_refuses_only_its_members(new_cluster: NewCluster, server: OpenLdap) -> None:
+    users = f"{PEOPLE};cn=bob,{BRANCH};cn=unlisted,{BRANCH}"
+    probe = connect(new_cluster(1), server, {**MAPPINGS, f"cn=deleted,{BASE}": "no-secret"}, user_base_dn=users)
+
+    assert probe.write(sign_in(probe.node.endpoint, "ada"), "secret") == "ok"
+    for name in ("bob", "unlisted"):
+        with pytest.raises(ValueError, match="403"):
+            sign_in(probe.node.endpoint, name)
+    until(lambda: probe.node.metric("quorate_ldap_up") == 1, PATIENCE_SECONDS, probe.node.tail)
 
 
 def test_a_failing_group_search_is_a_health_finding(new_cluster: NewCluster, server: OpenLdap) -> None:

@@ -247,9 +247,9 @@ impl SignIn<'_> {
         let possible = possible_policies.iter().map(String::as_str);
         if let Some(name) = policy_names::omitted_restriction(account, &policies, possible) {
             return Err(denied(format!(
-                "ldap.policies maps the restricting policy '{name}' to a name outside the base DNs, \
-                 or to a group that only this user's gidNumber refers to; extend the base DNs, or \
-                 list the user in the group"
+                "ldap.policies maps the restricting policy '{name}' to a group of this user that \
+                 the group search misses; extend ldap.group_base_dn, or list the user in the group \
+                 if only gidNumber refers to it"
             )));
         }
         let name = claims::session_name(names.first().unwrap_or(&dn));

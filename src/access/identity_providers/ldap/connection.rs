@@ -80,10 +80,8 @@ pub(super) enum LdapError {
     Protocol,
     #[error("the search matched too many entries")]
     TooManyEntries,
-    #[error("ldap.bind_dn cannot read a user's objectSid or primary group")]
+    #[error("ldap.bind_dn cannot read a user's objectSid")]
     PrimaryGroup,
-    #[error("ldap.policies maps '{0}', which is outside ldap.user_base_dn and ldap.group_base_dn")]
-    OutsideBases(String),
     #[error("{operation} failed with LDAP result code {code} {diagnostic:?}")]
     Rejected { operation: &'static str, code: u32, diagnostic: String },
     #[error(transparent)]

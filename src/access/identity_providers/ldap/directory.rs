@@ -26,11 +26,11 @@ use tokio::sync::Semaphore;
 
 use crate::identity_providers::error::FederationError;
 use quorate_base::env::{Clock, Monotonic, deadline_in, log, metrics, timeout_at};
-use quorate_registry::ldap_names::{is_valid_dn, normalize_dn, split_dn_list};
+use quorate_registry::ldap_names::{is_valid_dn, normalize_dn};
 
 use super::connection::{Connection, Entry, LdapConnector, LdapError, LdapTransport, NO_ATTRIBUTE};
 use super::failures::Failures;
-use super::search::Search;
+use super::search::{Scope, Search, may_be_member};
 use super::user_names::NameAttribute;
 
 /// Time limit for one sign-in, including the wait for a free connection.
@@ -199,12 +199,13 @@ impl LdapDirectory {
         if let Some((dn, password)) = &self.settings.lookup {
             connection.bind("the bind as ldap.bind_dn", dn, password).await?;
         }
-        let outcome = match self.read_user(&mut connection, lookup.username).await? {
+        let users = self.settings.users.scope(&mut connection).await?;
+        let outcome = match self.read_user(&mut connection, &users, lookup.username).await? {
             None => LookupOutcome::Unknown,
             Some(entry) if self.is_locked(&entry.dn) => LookupOutcome::LockedOut,
             Some(entry) => {
                 lookup.is_known.store(true, Ordering::Relaxed);
-                let user = self.describe_user(&mut connection, lookup.username, &entry).await?;
+                let user = self.describe_user(&mut connection, &users, lookup.username, &entry).await?;
                 LookupOutcome::Found { dn: entry.dn, user }
             }
         };
@@ -221,12 +222,13 @@ impl LdapDirectory {
     async fn read_user(
         &self,
         connection: &mut Connection,
+        users: &Scope<'_>,
         username: &str,
     ) -> Result<Option<Entry>, LdapError> {
         let (mut user, mut names) = (None::<Entry>, Vec::new());
         for attribute in NameAttribute::all_in(&self.settings.users.filter) {
             let entry =
-                self.settings.users.find_user(connection, username, &attribute.name).await?;
+                users.find_user(connection, username, &attribute.name).await?;
             let entry = entry.filter(|entry| user.as_ref().is_none_or(|user| user.dn == entry.dn));
             let Some(entry) = entry else { return Ok(None) };
             let found = entry.values.iter().filter_map(|value| attribute.user_name(value));
@@ -244,13 +246,14 @@ impl LdapDirectory {
     async fn describe_user(
         &self,
         connection: &mut Connection,
+        users: &Scope<'_>,
         entered: &str,
         entry: &Entry,
     ) -> Result<Option<LdapUser>, LdapError> {
         if !(1..=NAMES_MAX).contains(&entry.values.len()) {
             return Ok(None);
         }
-        let (users, mut names) = (&self.settings.users, Vec::new());
+        let mut names = Vec::new();
         for name in &entry.values {
             let is_own = name == entered
                 || users
@@ -263,10 +266,23 @@ impl LdapDirectory {
                 return Ok(None);
             }
         }
-        let (mut groups, mut possible) = (Vec::new(), self.mappings_outside_bases());
-        if let Some(search) = &self.settings.groups {
-            groups = search.groups_of(connection, entry, &names).await?;
-            possible.extend(search.posix_groups_of(connection, entry).await?);
+        let (mut groups, mut possible) = (Vec::new(), Vec::new());
+        // The mapped names whose membership the group search leaves open.
+        let mut open: Vec<&String> = self.settings.policies.keys().collect();
+        let search = self.settings.groups.as_ref();
+        if let Some(search) = search {
+            let scope = search.scope(connection).await?;
+            groups = scope.groups_of(connection, entry, &names).await?;
+            if let Some(found) = scope.posix_groups_of(connection, entry).await? {
+                possible.extend(found);
+                open.retain(|dn| !scope.covers(dn));
+            }
+        }
+        open.retain(|dn| !users.covers(dn));
+        for dn in open {
+            if may_be_member(connection, search, dn, entry, &names).await? {
+                possible.push(dn.clone());
+            }
         }
         Ok(Some(LdapUser {
             policies: self.policies_of(groups.iter().chain([&entry.dn])),
@@ -275,13 +291,6 @@ impl LdapDirectory {
             names: distinct(names.iter().map(|name| name.to_ascii_lowercase()).collect()),
             groups,
         }))
-    }
-
-    /// Returns the names in `ldap.policies` that no search can find.
-    fn mappings_outside_bases(&self) -> Vec<String> {
-        let LdapSettings { users, groups, policies, .. } = &self.settings;
-        let is_covered = |dn: &str| groups.iter().chain([users]).any(|search| search.covers(dn));
-        policies.keys().filter(|dn| !is_covered(dn)).cloned().collect()
     }
 
     fn policies_of<'a>(&self, names: impl Iterator<Item = &'a String>) -> Vec<String> {
@@ -379,17 +388,18 @@ impl LdapDirectory {
         let (mut connection, _) = self.look_up(&lookup).await?;
         if let Some(search) = &self.settings.groups {
             // A server may reject a search for the groups of an entry that does not exist.
-            let base =
-                split_dn_list(&self.settings.users.base).into_iter().find(|it| is_valid_dn(it));
+            let users = self.settings.users.scope(&mut connection).await?;
+            let base = users.bases.into_iter().find(|it| is_valid_dn(it));
             let dn = base.map_or_else(|| format!("cn={CHECK_NAME}"), str::to_owned);
             let (entry, names) = (Entry { dn, ..Entry::default() }, [CHECK_NAME.to_owned()]);
-            search.groups_of(&mut connection, &entry, &names).await?;
+            let scope = search.scope(&mut connection).await?;
+            scope.groups_of(&mut connection, &entry, &names).await?;
         }
         connection.close().await;
-        self.mappings_outside_bases().pop().map_or(Ok(()), |dn| Err(LdapError::OutsideBases(dn)))
+        Ok(())
     }
 
-    /// Checks the server and the settings, if a check is due.
+    /// Checks the server, if a check is due.
     pub(in crate::identity_providers) async fn check_if_due(&self) {
         let is_due = {
             let health = self.health.lock();

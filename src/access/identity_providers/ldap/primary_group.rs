@@ -31,11 +31,11 @@ impl PrimaryGroup {
         !self.relative_id.is_empty()
     }
 
-    /// Returns the search base with which Active Directory finds the group by its SID.
-    pub(super) fn sid_base(&self) -> Option<String> {
+    /// Returns the SID of the group in Active Directory.
+    pub(super) fn sid(&self) -> Option<Vec<u8>> {
         let (domain, _) = self.user_sid.split_last_chunk::<4>()?;
         let group = number(&self.relative_id)?.to_le_bytes();
-        Some(format!("<SID={}{}>", hex::encode(domain), hex::encode(group)))
+        Some([domain, group.as_slice()].concat())
     }
 
     /// Returns the filter that finds the POSIX group.
