@@ -186,6 +186,14 @@ def test_session_tags_restrict_in_both_formats_or_refuse_the_sign_in(world: Worl
     transitive = world.session(role, **flat, **{f"{TAGS}/transitive_tag_keys": ["Team"]})
     with refused("AccessDenied"):
         world.chain(transitive)
+    accepting = {"Effect": "Allow", "Action": ["sts:AssumeRole", "sts:TagSession"], "Principal": {"AWS": "*"}}
+    request = {"RoleArn": world.account.role("accepting", policy(accepting), allow("s3:*")), "RoleSessionName": "next"}
+    for _ in range(2):
+        sts = client(world.node, "sts", transitive)
+        with refused("ValidationError"):
+            sts.assume_role(**request, Tags=[{"Key": "team", "Value": "blue"}])
+        transitive = session_key(sts.assume_role(**request))
+        assert world.denying(transitive, red) == red
 
 
 @pytest.mark.lengthy

@@ -137,7 +137,19 @@ fn role_session(
             context = context.with(&format!("sts:{parameter}"), value);
         }
     }
-    let tagging = (!tags.is_empty()).then_some("sts:TagSession");
+    // Inherited tags replace the role's own, so the role must accept them like those of the request.
+    let inherited = call.principal.transitive_tags();
+    for &(key, values) in &inherited {
+        if tags.keys().any(|other| other.eq_ignore_ascii_case(key)) {
+            let reason = format!("The session tag '{key}' is transitive and cannot be replaced.");
+            return Err(IamError::ValidationError(reason));
+        }
+        context = context.with("aws:TagKeys", key);
+        for value in values {
+            context = context.with(&format!("aws:RequestTag/{key}"), value);
+        }
+    }
+    let tagging = (!tags.is_empty() || !inherited.is_empty()).then_some("sts:TagSession");
     for action in ["sts:AssumeRole"].into_iter().chain(tagging) {
         if !call.principal.may_assume(&account, role, action, &context) {
             audit::explain(|| call.principal.explain_role(&account, role, action, &context));

@@ -41,6 +41,10 @@ fn is_provider_key(key: &str) -> bool {
     key.starts_with("jwt:") || key.starts_with("ldap:")
 }
 
+fn tag_key(tag: &str) -> String {
+    format!("aws:principaltag/{}", tag.to_ascii_lowercase())
+}
+
 impl Session {
     /// Returns the values of a lowercase condition key.
     pub(super) fn value(&self, key: &str) -> Option<&Vec<String>> {
@@ -73,8 +77,14 @@ impl Session {
     /// Returns the values that pass to the session of a role that this session assumes.
     pub(super) fn inherited_values(&self) -> BTreeMap<String, Vec<String>> {
         let mut values = self.values.clone();
-        values.retain(|key, _| is_provider_key(key) || key == UNKNOWN_KEYS);
+        values.retain(|key, _| is_provider_key(key) || [UNKNOWN_KEYS, TRANSITIVE_TAGS].contains(&key.as_str()));
+        values.extend(self.transitive_tags().map(|(key, it)| (tag_key(key), it.clone())));
         values
+    }
+
+    fn transitive_tags(&self) -> impl Iterator<Item = (&String, &Vec<String>)> {
+        let keys = self.values.get(TRANSITIVE_TAGS).into_iter().flatten();
+        keys.filter_map(|key| Some((key, self.values.get(&tag_key(key))?)))
     }
 
     /// Returns whether the identity provider may have a value for a key that `values` lacks.
@@ -127,6 +137,13 @@ impl Session {
 }
 
 impl Principal {
+    /// Returns the keys and values of the session tags that pass to an assumed role.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn transitive_tags(&self) -> Vec<(&String, &Vec<String>)> {
+        self.session.iter().flat_map(|session| session.transitive_tags()).collect()
+    }
+
     /// Returns whether the identity provider may have a value for `key` that the session lacks.
     #[doc(hidden)]
     #[must_use]

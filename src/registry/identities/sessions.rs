@@ -30,7 +30,6 @@ use super::limits::{
 };
 use super::names::{check_name, check_tags};
 use super::principal::Principal;
-use super::session_values::TRANSITIVE_TAGS;
 
 /// The prefix of the access key ID of a session.
 pub(super) const SESSION_KEY_PREFIX: &str = "ASIA";
@@ -250,11 +249,6 @@ impl SessionRequest<'_> {
             }
         };
         let earlier = caller.and_then(|caller| caller.session.as_ref());
-        if earlier.is_some_and(|session| session.values.contains_key(TRANSITIVE_TAGS)) {
-            let reason = "A session with transitive tags cannot assume a role, because the new \
-                          session would lose them. Assume the role with the issuer's token.";
-            return Err(IamError::AccessDenied(reason.to_owned()));
-        }
         let mut boundaries = earlier.map(|session| session.boundaries.clone()).unwrap_or_default();
         boundaries.extend(self.policy.map(minified));
         let mut chain = earlier.map(|session| session.chain.clone()).unwrap_or_default();
