@@ -36,6 +36,7 @@ class Write:
     document: Any = None
     iam: Callable[[Any], object] | None = None
     undo: "Write | None" = None
+    preparation: "Write | None" = None
 
     def send(self, server: Server, key: Key) -> tuple[int, str]:
         body = b"" if self.document is None else json.dumps(self.document).encode()
@@ -44,6 +45,8 @@ class Write:
         return server.send(key, self.line.replace(" ", " " + PREFIX), body)
 
     def is_permitted(self, server: Server, key: Key) -> bool:
+        if self.preparation:
+            assert self.preparation.send(server, server.root)[0] < 300, self.preparation
         status, text = self.send(server, key)
         if status < 300:
             self.revert(server)
@@ -81,7 +84,10 @@ def key_writes(whose: str, user: str) -> dict[str, Write]:
     return {
         f"create {whose} key": add_key(user, name),
         f"enable {whose} key": Write(
-            update, {"newStatus": "on"}, lambda iam: iam.update_access_key(**key, Status="Active")
+            update,
+            {"newStatus": "on"},
+            lambda iam: iam.update_access_key(**key, Status="Active"),
+            preparation=Write(update, {"newStatus": "off"}) if user == USER else None,
         ),
         f"widen {whose} key": Write(update, {"newPolicy": READ}),
         f"rekey {whose} key": Write(update, {"newSecretKey": SECRET}),
@@ -145,6 +151,8 @@ STRICTER = {
     "Deny CreateServiceAccount": {"create user", "set other secret", "set own secret", *REISSUES},
     "Deny RemoveServiceAccount": {"delete own key"},
 }
+# A user key may make these changes by default, because both servers let it create an equivalent key.
+SELF_SERVICE = {"rekey own key", "widen own key"}
 # Undoing these changes needs Argon2id, so they are compared only under the actions on service accounts.
 COSTLY = {"delete own key", "delete other key"}
 
@@ -172,7 +180,8 @@ def compare(pair: Servers, cases: list[str]) -> None:
             theirs, ours = ({name for name, it in writes.items() if it.is_permitted(s, keys[kind])} for s in pair)
             in_iam = {name for name, it in writes.items() if it.is_permitted_in_iam(pair[1], clients[kind])}
             counts.update(name in ours for name in writes)
-            differences = {"only Quorate permits": ours - theirs, "only the IAM API permits": in_iam - theirs}
+            own = SELF_SERVICE if kind == "user" and case.startswith("Allow") else set()
+            differences = {"only Quorate permits": ours - theirs - own, "only the IAM API permits": in_iam - theirs}
             # A service account has no default rights over the keys of its user.
             expected = STRICTER.get(case, set()) | {it for it in WRITES if kind != "user" and " own " in it}
             differences["only MinIO permits"] = theirs - ours - expected

@@ -151,7 +151,7 @@ def test_mc_shows_changes_and_removes_users_groups_and_policies(account, tmp_pat
 @needs_mc
 @pytest.mark.lengthy
 def test_a_user_manages_its_own_access_keys_with_mc(account, tmp_path):
-    user, bucket = add_user(account, allow(["s3:*", "iam:UpdateAccessKey"])), account.bucket()
+    user, bucket = add_user(account, allow("s3:*")), account.bucket()
     sh = Shell(account.node.s3_port, user, tmp_path)
     (tmp_path / "list.json").write_text(policy(allow(["s3:ListBucket"], ["arn:aws:s3:::*"])))
 
@@ -325,6 +325,20 @@ def test_a_right_over_service_accounts_covers_neither_user_keys_nor_other_comman
     with refused("AccessDenied"):
         iam.create_access_key(UserName=owner)
     assert call(account.node, caller, "POST", update, {"newStatus": "on"}, True) == DENIED
+
+
+def test_a_user_enables_only_a_key_that_no_administrator_disabled(account):
+    user = add_user(account)
+    key = account.iam.create_access_key(UserName=user[0])["AccessKey"]["AccessKeyId"]
+
+    def switch(caller: tuple[str, str], *statuses: str) -> list[int]:
+        update = f"update-service-account?accessKey={key}"
+        return [call(account.node, caller, "POST", update, {"newStatus": it}, True)[0] for it in statuses]
+
+    assert switch(user, "off", "on", "off") == [204, 204, 204]
+    assert switch(account.key, "off") == [204]
+    assert switch(user, "on", "off", "on") == [403, 204, 403]
+    assert switch(account.key, "on") + switch(user, "off", "on") == [204, 204, 204]
 
 
 def test_a_secret_cannot_be_set_without_the_right_to_create_keys(account):

@@ -69,7 +69,11 @@ pub(super) async fn add(call: &Call<'_>, now: UnixMillis) -> Result<Value, ApiEr
     let key = call
         .change(|edit| {
             require(call, edit, "CreateAccessKey", new.user.as_deref())?;
-            changes::create_service_key(edit, new.clone(), status)
+            let key = changes::create_service_key(edit, new.clone(), status)?;
+            if is_own(call, edit, &key) {
+                call.registry.attribute_status_to_user(edit, &key.id);
+            }
+            Ok(key)
         })
         .await?;
     audit::issued_key(&key.id);
@@ -94,6 +98,10 @@ pub(super) async fn update(call: &Call<'_>, now: UnixMillis) -> Result<(), ApiEr
         if secret.is_some() || policy.is_some() || expires.is_some() {
             require(call, edit, "CreateAccessKey", old.user.as_deref())?;
         }
+        let is_blocked = old.is_disabled_by_administrator();
+        if is_blocked && status == Some(Status::Enabled) && let Some(user) = &old.user {
+            call.target(edit, User, user).require("UpdateAccessKey")?;
+        }
         edit.update_key(id, |key| {
             replace(&mut key.secret, secret.as_ref());
             replace(&mut key.policy, policy.as_ref());
@@ -102,6 +110,9 @@ pub(super) async fn update(call: &Call<'_>, now: UnixMillis) -> Result<(), ApiEr
             replace(&mut key.description, description.as_ref());
             key.is_disabled = status.map_or(key.is_disabled, |it| it == Status::Disabled);
         })?;
+        if !is_blocked && is_own(call, edit, &old) {
+            call.registry.attribute_status_to_user(edit, id);
+        }
         Ok(())
     })
     .await
@@ -232,10 +243,6 @@ fn require(
     user: Option<&str>,
 ) -> Result<(), ApiError> {
     match user {
-        // An administrator may have disabled or narrowed the key, so its user has no default right.
-        Some(name) if action == "UpdateAccessKey" => {
-            call.target(account, User, name).require(action)
-        }
         Some(name) => call.target(account, User, name).require_or_own(action),
         None if call.principal.kind() == PrincipalKind::Root => {
             call.require(action, &account.arn("root"))
@@ -245,6 +252,11 @@ fn require(
             Err(ApiError::new(Code::AccessDenied, message))
         }
     }
+}
+
+/// Returns whether the user key of the key's own user signed the request.
+fn is_own(call: &Call<'_>, account: &Account, key: &AccessKey) -> bool {
+    key.user.as_ref().is_some_and(|user| call.target(account, User, user).is_own)
 }
 
 /// Returns a key after authorizing `action` on its parent.

@@ -187,7 +187,7 @@ pub(super) struct Target<'a> {
     arn: String,
     context: CallContext,
     /// Whether the target is the user whose user key signed the request.
-    is_own: bool,
+    pub(super) is_own: bool,
 }
 
 impl Target<'_> {

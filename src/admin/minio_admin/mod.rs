@@ -10,8 +10,8 @@
 //!
 //! # Invariants
 //! 1. A request acts only on the account of its caller, and needs the IAM actions that the same
-//!    change needs in the IAM API. The only addition is that a user key may create, list and
-//!    delete its own user's keys, unless a policy denies that.
+//!    change needs in the IAM API. The only addition is that a user key may manage its own user's
+//!    keys, unless a policy denies that. It cannot enable a key that an administrator disabled.
 //! 2. A session, or a key with a policy or an expiry, changes nothing.
 //! 3. Only a root key can read or change root keys.
 //! 4. The body is read and decrypted only after the caller's policies were found to allow the

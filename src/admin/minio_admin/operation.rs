@@ -171,6 +171,7 @@ impl Operation {
             Handler::AddUser
                 | Handler::UserInfo
                 | Handler::AddKey
+                | Handler::UpdateKey
                 | Handler::KeyInfo
                 | Handler::ListKeys
                 | Handler::ListKeysOfUsers

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use crate::credentials::{check_credential, generate_credential};
 use crate::settings::policy::IdentityPolicy;
+use crate::service::Registry;
+use quorate_cluster::membership::facts::VERIFIED_COPY_REVISION;
 use quorate_base::env::UnixMillis;
 
 use super::account::{AccessKey, IdentityKind, Secret};
@@ -62,6 +64,7 @@ impl AccountEdit<'_> {
             name,
             description,
             // A deleted key may have had the same ID and secret.
+            disabled_by_user_at: None,
             sessions_from: self.account.revision,
         };
         self.store_key(key)
@@ -115,6 +118,18 @@ impl AccountEdit<'_> {
         self.key(id)?;
         self.account.keys.remove(id);
         Ok(())
+    }
+}
+
+impl Registry {
+    /// Records that a disabled key was disabled by its own user, who may therefore enable it again.
+    #[doc(hidden)]
+    pub fn attribute_status_to_user(&self, edit: &mut AccountEdit<'_>, id: &str) {
+        if let Some(key) = edit.account.keys.get_mut(id).map(Arc::make_mut)
+            && matches!(self.coordinator.member_below(VERIFIED_COPY_REVISION), Ok(None))
+        {
+            key.disabled_by_user_at = key.is_disabled.then_some(key.sessions_from);
+        }
     }
 }
 

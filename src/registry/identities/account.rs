@@ -274,9 +274,20 @@ pub struct AccessKey {
     /// The account revision before which the tokens that this key obtained are revoked.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(super) sessions_from: u64,
+    /// The value of `sessions_from` when the key's own user disabled it. Any later revocation
+    /// outdates it, and an older release may drop it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) disabled_by_user_at: Option<u64>,
 }
 
 impl AccessKey {
+    /// Returns whether the key is disabled, and not known to be disabled only by its own user.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_disabled_by_administrator(&self) -> bool {
+        self.is_disabled && self.disabled_by_user_at != Some(self.sessions_from)
+    }
+
     /// Returns whether the key is neither disabled nor expired.
     #[must_use]
     pub fn is_usable(&self, now: UnixMillis) -> bool {
