@@ -209,6 +209,16 @@ def test_hiding_most_objects_needs_confirmation(versioned: Bucket) -> None:
     assert versioned.restore(mistyped, "--delete", "--yes")["deleted"] == 1
 
 
+def test_a_script_hides_new_keys_without_confirmation(versioned: Bucket) -> None:
+    versioned.put("old", b"good")
+    before = end_second()
+    for key in ("new/a", "note", "old.locked"):
+        versioned.put(key, b"bad")
+
+    assert versioned.restore(before, "--delete", "--prefix", "new/")["deleted"] == 1
+    assert versioned.restore(before, "--delete")["deleted"] == 2
+
+
 def test_a_concurrent_write_wins_and_a_killed_restore_resumes(versioned: Bucket) -> None:
     versioned.put("deleted", b"good")
     versioned.put("large", bytes(6 * MIB))

@@ -57,7 +57,8 @@ pub(super) struct RestoreArgs {
     /// Also add delete markers to the keys that have no version from that time
     #[arg(long)]
     delete: bool,
-    /// Skip the confirmation that --delete needs if it hides more objects than it leaves
+    /// Skip the confirmation of a --delete that hides most objects; a script needs this flag only
+    /// if the whole bucket was empty at that time
     #[arg(short, long)]
     yes: bool,
     /// Number of keys to restore at once
@@ -111,7 +112,8 @@ pub(super) async fn run(args: &RestoreArgs, output: OutputFormat) -> anyhow::Res
     if !args.dry_run {
         let resume = format!("repeat the command with --to '{to}'");
         show(&format!("Plan for {}\nTo resume after an interruption, {resume}.", summary.counts()));
-        if let Some(danger) = summary.danger().filter(|_| !args.yes) {
+        if let Some(danger) = summary.danger().filter(|_| !args.yes)
+ && (is_interactive() || restore.was_bucket_empty(&summary).await?) {
             ensure!(
                 std::io::stdin().is_terminal(),
                 "{danger}, which needs confirmation; nothing was changed\n\
@@ -133,7 +135,34 @@ fn show(progress: &str) {
     drop(writeln!(std::io::stderr(), "{progress}"));
 }
 
+fn is_interactive() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+}
+
 impl Restore<'_> {
+    /// Returns whether the whole bucket is known to have no object from the time to restore. That
+    /// indicates a mistyped time, whereas a prefix with only newer keys is common.
+    async fn was_bucket_empty(&self, plan: &Summary) -> Result<bool, RemoteError> {
+        if plan.past_objects > 0 || self.args.prefix.is_empty() {
+            return Ok(plan.past_objects == 0);
+        }
+        let mut after = None;
+        loop {
+            let page = match self.retry(|| self.client.list_versions("", after.as_ref())).await {
+                // The caller's rights may be limited to the prefix.
+                Err(error) if error.status() == Some(403) => return Ok(false),
+                result => result?,
+            };
+            if page.versions.iter().any(|it| it.object.last_modified.0 / 1_000 <= self.time) {
+                return Ok(false);
+            }
+            after = page.next;
+            if after.is_none() {
+                return Ok(true);
+            }
+        }
+    }
+
     async fn scan(&self, pass: Pass) -> anyhow::Result<Summary> {
         let (mut summary, mut histories, mut after) = (Summary::default(), Vec::new(), None);
         summary.dry_run = pass == Pass::Plan;
