@@ -66,7 +66,7 @@ def test_semicolons_can_separate_the_components_of_one_base(new_cluster: NewClus
 
 
 def test_a_restriction_outside_the_bases_refuses_only_its_members(new_cluster: NewCluster, server: OpenLdap) -> None:
-    users = f"{PEOPLE};cn=bob,{BRANCH};cn=unlisted,{BRANCH}"
+    users = f"{PEOPLE};{BRANCH}"
     probe = connect(new_cluster(1), server, {**MAPPINGS, f"cn=deleted,{BASE}": "no-secret"}, user_base_dn=users)
 
     assert probe.write(sign_in(probe.node.endpoint, "ada"), "secret") == "ok"

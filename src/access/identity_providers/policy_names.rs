@@ -3,7 +3,7 @@
 //! Only an exact name grants a policy, because `ConsoleAdmin` or `a,consoleAdmin` can be an unrelated
 //! group at the provider. If the provider may have meant a policy with a `Deny`, the sign-in fails.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -63,6 +63,18 @@ pub(super) fn omitted_restriction<'a>(
         names.iter().filter(|name| !applied.iter().any(|it| it.eq_ignore_ascii_case(name)));
     let mut policies = omitted.filter_map(|name| account.policy_by_name(name).ok());
     policies.find(|policy| has_denial(&policy.document())).map(|policy| policy.name.clone())
+}
+
+/// Returns the names that `mappings` gives a policy with a `Deny`.
+pub(super) fn restricted(
+    account: &Account,
+    mappings: &BTreeMap<String, Vec<String>>,
+) -> Vec<String> {
+    let mut denying: BTreeSet<&String> = mappings.values().flatten().collect();
+    denying.retain(|name| account.policy_by_name(name).is_ok_and(|it| has_denial(&it.document())));
+    let restricted =
+        mappings.iter().filter(|(_, names)| names.iter().any(|it| denying.contains(&it)));
+    restricted.map(|(name, _)| name.clone()).collect()
 }
 
 fn has_denial(policy: &IdentityPolicy) -> bool {

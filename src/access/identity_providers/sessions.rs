@@ -341,11 +341,16 @@ impl Federation {
         let directory = self.directory.as_ref().ok_or_else(|| {
             FederationError::Invalid("this node has no LDAP server; set ldap.url".to_owned())
         })?;
-        let result = directory.authenticate(username, password).await.and_then(|user| {
-            (sign_in.on_verified)(&user.dn);
-            let account = sign_in.configured_account(&directory.settings.account)?;
-            sign_in.with_mapped_policies(&account, user)
-        });
+        let restricted = sign_in
+            .configured_account(&directory.settings.account)
+            .map(|account| policy_names::restricted(&account, &directory.settings.policies))
+            .unwrap_or_default();
+        let result =
+            directory.authenticate(username, password, &restricted).await.and_then(|user| {
+                (sign_in.on_verified)(&user.dn);
+                let account = sign_in.configured_account(&directory.settings.account)?;
+                sign_in.with_mapped_policies(&account, user)
+            });
         record("ldap", result)
     }
 }

@@ -99,7 +99,10 @@ pub(super) async fn update(call: &Call<'_>, now: UnixMillis) -> Result<(), ApiEr
             require(call, edit, "CreateAccessKey", old.user.as_deref())?;
         }
         let is_blocked = old.is_disabled_by_administrator();
-        if is_blocked && status == Some(Status::Enabled) && let Some(user) = &old.user {
+        if is_blocked
+            && status == Some(Status::Enabled)
+            && let Some(user) = &old.user
+        {
             call.target(edit, User, user).require("UpdateAccessKey")?;
         }
         edit.update_key(id, |key| {

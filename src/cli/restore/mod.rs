@@ -113,7 +113,8 @@ pub(super) async fn run(args: &RestoreArgs, output: OutputFormat) -> anyhow::Res
         let resume = format!("repeat the command with --to '{to}'");
         show(&format!("Plan for {}\nTo resume after an interruption, {resume}.", summary.counts()));
         if let Some(danger) = summary.danger().filter(|_| !args.yes)
- && (is_interactive() || restore.was_bucket_empty(&summary).await?) {
+            && (is_interactive() || restore.was_bucket_empty(&summary).await?)
+        {
             ensure!(
                 std::io::stdin().is_terminal(),
                 "{danger}, which needs confirmation; nothing was changed\n\

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use crate::credentials::{check_credential, generate_credential};
-use crate::settings::policy::IdentityPolicy;
 use crate::service::Registry;
-use quorate_cluster::membership::facts::VERIFIED_COPY_REVISION;
+use crate::settings::policy::IdentityPolicy;
 use quorate_base::env::UnixMillis;
+use quorate_cluster::membership::facts::VERIFIED_COPY_REVISION;
 
 use super::account::{AccessKey, IdentityKind, Secret};
 use super::edit::AccountEdit;
@@ -64,8 +64,8 @@ impl AccountEdit<'_> {
             name,
             description,
             // A deleted key may have had the same ID and secret.
-            disabled_by_user_at: None,
             sessions_from: self.account.revision,
+            disabled_by_user_at: None,
         };
         self.store_key(key)
     }

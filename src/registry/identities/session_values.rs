@@ -77,7 +77,9 @@ impl Session {
     /// Returns the values that pass to the session of a role that this session assumes.
     pub(super) fn inherited_values(&self) -> BTreeMap<String, Vec<String>> {
         let mut values = self.values.clone();
-        values.retain(|key, _| is_provider_key(key) || [UNKNOWN_KEYS, TRANSITIVE_TAGS].contains(&key.as_str()));
+        values.retain(|key, _| {
+            is_provider_key(key) || [UNKNOWN_KEYS, TRANSITIVE_TAGS].contains(&key.as_str())
+        });
         values.extend(self.transitive_tags().map(|(key, it)| (tag_key(key), it.clone())));
         values
     }

@@ -92,6 +92,8 @@ pub(in crate::identity_providers) struct LdapUser {
 /// The part of a sign-in that precedes the check of the password.
 struct Lookup<'a> {
     username: &'a str,
+    /// The names in `ldap.policies` that have a policy with a `Deny`.
+    restricted: &'a [String],
     /// Whether any server has found the user's entry.
     is_known: AtomicBool,
 }
@@ -205,7 +207,7 @@ impl LdapDirectory {
             Some(entry) if self.is_locked(&entry.dn) => LookupOutcome::LockedOut,
             Some(entry) => {
                 lookup.is_known.store(true, Ordering::Relaxed);
-                let user = self.describe_user(&mut connection, &users, lookup.username, &entry).await?;
+                let user = self.describe_user(&mut connection, &users, lookup, &entry).await?;
                 LookupOutcome::Found { dn: entry.dn, user }
             }
         };
@@ -227,8 +229,7 @@ impl LdapDirectory {
     ) -> Result<Option<Entry>, LdapError> {
         let (mut user, mut names) = (None::<Entry>, Vec::new());
         for attribute in NameAttribute::all_in(&self.settings.users.filter) {
-            let entry =
-                users.find_user(connection, username, &attribute.name).await?;
+            let entry = users.find_user(connection, username, &attribute.name).await?;
             let entry = entry.filter(|entry| user.as_ref().is_none_or(|user| user.dn == entry.dn));
             let Some(entry) = entry else { return Ok(None) };
             let found = entry.values.iter().filter_map(|value| attribute.user_name(value));
@@ -238,7 +239,7 @@ impl LdapDirectory {
         Ok(user.map(|entry| Entry { values: distinct(names), ..entry }))
     }
 
-    /// Reads the names and the groups of the user whom `entered` has found. Returns `None` if the user
+    /// Reads the names and the groups of the user whom `lookup` has found. Returns `None` if the user
     /// has no usable primary name.
     ///
     /// Users who can edit their own entry must not obtain the groups of others. A further name that
@@ -247,7 +248,7 @@ impl LdapDirectory {
         &self,
         connection: &mut Connection,
         users: &Scope<'_>,
-        entered: &str,
+        lookup: &Lookup<'_>,
         entry: &Entry,
     ) -> Result<Option<LdapUser>, LdapError> {
         if !(1..=NAMES_MAX).contains(&entry.values.len()) {
@@ -255,7 +256,7 @@ impl LdapDirectory {
         }
         let mut names = Vec::new();
         for name in &entry.values {
-            let is_own = name == entered
+            let is_own = name == lookup.username
                 || users
                     .find_user(connection, name, NO_ATTRIBUTE)
                     .await?
@@ -267,18 +268,19 @@ impl LdapDirectory {
             }
         }
         let (mut groups, mut possible) = (Vec::new(), Vec::new());
-        // The mapped names whose membership the group search leaves open.
-        let mut open: Vec<&String> = self.settings.policies.keys().collect();
+        // The restricted names whose membership the group search leaves open.
+        let mut open: Vec<&String> = lookup.restricted.iter().collect();
         let search = self.settings.groups.as_ref();
         if let Some(search) = search {
             let scope = search.scope(connection).await?;
             groups = scope.groups_of(connection, entry, &names).await?;
-            if let Some(found) = scope.posix_groups_of(connection, entry).await? {
+            if !open.is_empty()
+                && let Some(found) = scope.posix_groups_of(connection, entry).await?
+            {
                 possible.extend(found);
                 open.retain(|dn| !scope.covers(dn));
             }
         }
-        open.retain(|dn| !users.covers(dn));
         for dn in open {
             if may_be_member(connection, search, dn, entry, &names).await? {
                 possible.push(dn.clone());
@@ -350,10 +352,12 @@ impl LdapDirectory {
     }
 
     /// Verifies a user's password, and returns the user with the names of the user's policies.
+    /// `restricted` lists the mapped names whose membership must not go unnoticed.
     pub(in crate::identity_providers) async fn authenticate(
         &self,
         username: &str,
         password: &str,
+        restricted: &[String],
     ) -> Result<LdapUser, FederationError> {
         // A server that is written in C may end a string at the first NUL character.
         let is_valid =
@@ -364,7 +368,7 @@ impl LdapDirectory {
                  NUL character"
             )));
         }
-        let lookup = Lookup { username, is_known: AtomicBool::new(false) };
+        let lookup = Lookup { username, restricted, is_known: AtomicBool::new(false) };
         let deadline = deadline_in(&*self.clock, TIMEOUT);
         let result =
             timeout_at(&*self.clock, deadline, Box::pin(self.sign_in(&lookup, password))).await;
@@ -384,7 +388,7 @@ impl LdapDirectory {
     async fn check(&self) -> Result<(), LdapError> {
         let failed_user = self.health.lock().failed_user.clone();
         let username = failed_user.as_deref().unwrap_or(CHECK_NAME);
-        let lookup = Lookup { username, is_known: AtomicBool::new(false) };
+        let lookup = Lookup { username, restricted: &[], is_known: AtomicBool::new(false) };
         let (mut connection, _) = self.look_up(&lookup).await?;
         if let Some(search) = &self.settings.groups {
             // A server may reject a search for the groups of an entry that does not exist.

@@ -63,8 +63,8 @@ pub(super) async fn may_be_member(
     let scope = Scope { bases: vec![group], filter };
     match scope.groups_of(connection, user, names).await {
         Ok(found) if found.is_empty() => {
-Ok(scope.posix_groups_of(connection, user).await?.is_none_or(|it| !it.is_empty()))
-}
+            Ok(scope.posix_groups_of(connection, user).await?.is_none_or(|it| !it.is_empty()))
+        }
         Err(LdapError::Rejected { code, .. }) => Ok(code != NO_SUCH_OBJECT),
         Ok(_) | Err(LdapError::PrimaryGroup) => Ok(true),
         Err(error) => Err(error),

@@ -90,12 +90,12 @@ fn responses(bind: u8) -> Vec<Vec<u8>> {
 async fn user_gets_the_policies_of_the_entry_and_its_groups() {
     let directory = directory(&responses(0));
 
-    let user = directory.authenticate("ada", "secret").await.unwrap();
+    let user = directory.authenticate("ada", "secret", &[]).await.unwrap();
 
     assert_eq!(user.dn, "uid=ada,dc=x");
     assert_eq!(user.policies, ["own", "write"]);
     for password in ["", "\0"] {
-        let result = directory.authenticate("ada", password).await;
+        let result = directory.authenticate("ada", password, &[]).await;
         assert!(matches!(result, Err(FederationError::Invalid(_))));
     }
 }
@@ -109,10 +109,10 @@ async fn unknown_and_ambiguous_users_look_like_wrong_passwords() {
     for responses in [responses(INVALID_CREDENTIALS), unknown, ambiguous] {
         let directory = directory(&responses);
         for _ in 0..FAILURES_MAX {
-            let result = directory.authenticate("ada", "guess").await;
+            let result = directory.authenticate("ada", "guess", &[]).await;
             assert!(matches!(result, Err(FederationError::WrongPassword)));
         }
-        let result = directory.authenticate("ADA", "guess").await;
+        let result = directory.authenticate("ADA", "guess", &[]).await;
         assert!(matches!(result, Err(FederationError::LockedOut)));
     }
 }
@@ -130,7 +130,7 @@ async fn a_failed_or_invalid_step_signs_nobody_in() {
         let mut responses = responses(0);
         responses[position] = response;
 
-        let result = directory(&responses).authenticate("ada", "secret").await;
+        let result = directory(&responses).authenticate("ada", "secret", &[]).await;
 
         assert!(matches!(result, Err(FederationError::DirectoryUnreachable)), "{position}");
     }
@@ -144,8 +144,8 @@ async fn hung_and_failing_addresses_are_skipped_and_the_working_one_is_remembere
     addresses.resize(50, responses(0).concat());
     let directory = directory_at(Replay(addresses));
 
-    let first = directory.authenticate("ada", "secret").await.unwrap();
-    let without_waiting = directory.authenticate("ada", "secret").now_or_never();
+    let first = directory.authenticate("ada", "secret", &[]).await.unwrap();
+    let without_waiting = directory.authenticate("ada", "secret", &[]).now_or_never();
 
     assert_eq!(without_waiting.unwrap().unwrap(), first);
 }
@@ -154,7 +154,7 @@ async fn hung_and_failing_addresses_are_skipped_and_the_working_one_is_remembere
 async fn a_wrong_password_goes_to_only_one_address() {
     let server = Replay(vec![responses(INVALID_CREDENTIALS).concat(), responses(0).concat()]);
 
-    let result = directory_at(server).authenticate("ada", "guess").await;
+    let result = directory_at(server).authenticate("ada", "guess", &[]).await;
 
     assert!(matches!(result, Err(FederationError::WrongPassword)));
 }
