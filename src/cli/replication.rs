@@ -117,6 +117,10 @@ fn describe_state(state: &ReplicationState) -> String {
         ReplicationCondition::Differs => "differs",
         ReplicationCondition::ObjectsOnly => "objects only",
         ReplicationCondition::Damaged => "damaged",
+        // A node of an earlier release reports no condition.
+        ReplicationCondition::Unknown if state.caught_up && state.last_error.is_none() => {
+            "caught up"
+        }
         ReplicationCondition::Unknown | ReplicationCondition::Other => "unknown",
     };
     match &state.backfill {

@@ -139,7 +139,7 @@ def test_an_https_destination_receives_nothing_until_its_certificate_is_trusted(
     assert stored(remote_s3, copy) == {"k": b"data"}
 
 
-def test_versions_arrive_exactly_and_a_verification_repairs_a_loss(pair):
+def test_versions_arrive_exactly_and_a_verification_repairs_a_loss(pair, source):
     it = pair(versioned=True)
     for body in (b"old 1", b"old 2"):
         it.s3.put_object(Bucket=it.bucket, Key="old", Body=body)
@@ -160,6 +160,7 @@ def test_versions_arrive_exactly_and_a_verification_repairs_a_loss(pair):
     it.remote.delete_object(Bucket=it.copy, Key="large", VersionId=lost)
     assert verify(it.node, it.bucket) == (1, {"large": "missing"})
     assert not await_state(it.node, it.bucket, lambda found: found["condition"] == "differs")["caught_up"]
+    until(lambda: sum(node.metric("quorate_replication_problems") for node in source.nodes), 30, lambda: "no metric")
     assert verify(it.node, it.bucket, "--repair") == (1, {"large": "missing"})
     catch_up(it.node, it.bucket)
     assert verify(it.node, it.bucket) == (0, {})

@@ -33,6 +33,14 @@ fn predecessor(key: &str) -> String {
     name
 }
 
+/// What the listing of the whole bucket shows about a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Visibility {
+    Listed,
+    Hidden,
+    Unknown,
+}
+
 impl RemoteOrigin {
     /// Returns whether the origin may be MinIO. A proxy can replace the `Server` header, but passes on
     /// the error code with which MinIO rejects an empty path segment.
@@ -47,13 +55,22 @@ impl RemoteOrigin {
         }
     }
 
-    /// Returns whether the listing of the whole bucket is known to contain `key`. A listing with a
+    /// Returns whether the listing of the whole bucket contains `key`. A listing with a
     /// prefix would prove nothing, because MinIO then shows some keys that it otherwise omits.
-    async fn lists(&self, key: &Key) -> bool {
+    async fn visibility(&self, key: &Key) -> Visibility {
         let start = predecessor(key.as_str());
         let (start_after, max_keys) = (Some(start.as_str()), Some(NEIGHBORS));
         let page = self.0.list_objects(ListQuery { start_after, max_keys, ..ListQuery::default() });
-        page.await.is_ok_and(|page| page.objects.iter().any(|it| it.key == key.as_str()))
+        let Ok(page) = page.await else { return Visibility::Unknown };
+        if page.objects.iter().any(|it| it.key == key.as_str()) {
+            Visibility::Listed
+        } else if page.next.is_none()
+            || page.objects.iter().any(|it| it.key.as_str() > key.as_str())
+        {
+            Visibility::Hidden
+        } else {
+            Visibility::Unknown
+        }
     }
 }
 
@@ -77,8 +94,12 @@ impl Importer {
     ) -> Result<(), ImportError> {
         if has_bug("import-forgets-served-keys")
             || self.progress(bucket.id).is_some_and(|it| it.unlisted.contains_key(key.as_str()))
-            || self.origin_of(bucket)?.lists(key).await
-            || self.record_unlisted(bucket, key, size).await
+        {
+            return Ok(());
+        }
+        let visibility = self.origin_of(bucket)?.visibility(key).await;
+        if visibility == Visibility::Listed
+            || self.record_unlisted(bucket, key, size, visibility).await
         {
             return Ok(());
         }
@@ -100,19 +121,25 @@ impl Importer {
             return;
         }
         let Ok(origin) = self.origin_of(bucket) else { return };
-        if !origin.lists(key).await {
-            self.record_unlisted(bucket, key, size).await;
+        if origin.visibility(key).await == Visibility::Hidden {
+            self.record_unlisted(bucket, key, size, Visibility::Hidden).await;
         }
     }
 
     /// Adds `key` to the progress, and returns whether that succeeded.
-    async fn record_unlisted(&self, bucket: &BucketRecord, key: &Key, size: u64) -> bool {
+    async fn record_unlisted(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        size: u64,
+        visibility: Visibility,
+    ) -> bool {
         let record = |progress: &mut Progress| {
             if progress.outcome.is_some() || progress.unlisted.len() >= RECORDS_MAX {
                 return Err(ImportError::Conflict("the import accepts no more keys".to_owned()));
             }
             progress.unlisted.insert(key.as_str().to_owned(), size);
-            progress.has_served_unlisted = true;
+            progress.has_served_unlisted |= visibility == Visibility::Hidden;
             Ok(())
         };
         // The scan of an older release would drop the record.
