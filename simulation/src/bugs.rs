@@ -925,9 +925,14 @@ pub const NAMED: &[Bug] = &[
         ("version-not-withdrawn", "A backup does not learn that a version was deleted."),
         (
             "version_deletions",
-            "backup_expires_an_undone_overwrite_and_keeps_the_last_current_version",
+            "backup_survives_the_deletion_of_all_versions_from_the_newest",
         ),
         "the backup is stale",
+    ),
+    test(
+        ("withdrawal-starts-expiry", "A backup expires the newest version after its deletion."),
+        ("version_deletions", "backup_survives_the_deletion_of_all_versions_from_the_newest"),
+        "a deletion destroyed the backup",
     ),
     test(
         ("survivor-not-sent", "A version that is current again is not replicated again."),

@@ -63,22 +63,27 @@ fn with_exact_backup(test: impl AsyncFnOnce(&Sites, &Site)) {
 }
 
 #[test]
-fn backup_expires_an_undone_overwrite_and_keeps_the_last_current_version() {
+fn backup_survives_the_deletion_of_all_versions_from_the_newest() {
     with_exact_backup(async |sites, east| {
-        let (good, bad) = (put(east, "good").await, put(east, "bad").await);
+        let (old, new) = (put(east, "old").await, put(east, "new").await);
         sites.sleep(20).await;
 
-        send(east, version(Method::DELETE, &bad)).await;
+        send(east, version(Method::DELETE, &new)).await;
         sites.sleep(2).await;
         expire_backup(east).await;
         sites.sleep(5).await;
-
-        assert_eq!(read_backup(east, object(Method::GET)).await, "good", "the backup is stale");
-        assert_eq!(read_backup(east, version(Method::GET, &bad)).await, "bad");
-        send(east, version(Method::DELETE, &good)).await;
+        assert_eq!(read_backup(east, object(Method::GET)).await, "old", "the backup is stale");
+        send(east, version(Method::DELETE, &old)).await;
         sites.sleep(20).await;
-        assert_eq!(read_backup(east, object(Method::GET)).await, "good");
-        assert_eq!(read_backup(east, version(Method::GET, &bad)).await, "404");
+
+        assert_eq!(read_backup(east, object(Method::GET)).await, "old");
+        let newest = read_backup(east, version(Method::GET, &new)).await;
+        assert_eq!(newest, "new", "a deletion destroyed the backup");
+        put(east, "next").await;
+        for (seconds, expected) in [(7, "new"), (15, "404")] {
+            sites.sleep(seconds).await;
+            assert_eq!(read_backup(east, version(Method::GET, &new)).await, expected);
+        }
     });
 }
 

@@ -36,13 +36,14 @@ use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::error::CatalogError;
-use crate::jobs::Pace;
+use crate::jobs::{Pace, earliest};
 use crate::locks::Bypass;
 use crate::row_keys::object_row;
 use crate::rows::Succession;
 use crate::uploads::{ListUploads, is_import_upload};
 use crate::versions::{ListVersions, ListedVersion, VersionEntry, VersionsPage};
 use crate::write_context::WriteContext;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{Backlog, UnixMillis, log, metrics, probe};
 use quorate_base::ring::{Partition, ShardSegment};
 use quorate_base::types::{BucketId, Key};
@@ -130,6 +131,22 @@ pub(super) fn lifecycle_subject(
     let record = &version.head;
     let object = (!version.is_marker).then_some((record.size, &record.settings.tags));
     LifecycleSubject { key: record.key.as_str(), object, written: record.modified, rank: *rank }
+}
+
+/// Returns the rank of a withdrawn version that is newer than the current one. Its deletion may have
+/// been malicious, so its noncurrent days start only when it would have expired as a current object.
+pub(super) fn rank_above_current(
+    bucket: &BucketRecord,
+    subject: &LifecycleSubject<'_>,
+    day: Duration,
+) -> VersionPosition {
+    let VersionPosition::Noncurrent { since, newer } = subject.rank else { return subject.rank };
+    if subject.object.is_none() || has_bug("withdrawal-starts-expiry") {
+        return subject.rank;
+    }
+    let current = LifecycleSubject { rank: VersionPosition::Current, ..*subject };
+    let end = earliest(|now| is_expired(&bucket.settings.lifecycle, &current, UnixMillis(now), day));
+    VersionPosition::Noncurrent { since: since.max(UnixMillis(end)), newer }
 }
 
 /// Returns whether a version has expired and may be deleted. Object lock does not protect the
@@ -240,7 +257,10 @@ impl GarbageCollector {
             };
             let Ok(now) = self.catalog.coordinator.context().time().confirmed() else { return };
             let started = self.catalog.monotonic();
-            let ranked = self.list_due(&bucket, &mut listings, obstacles).await;
+            let mut ranked = self.list_due(&bucket, &mut listings, obstacles).await;
+            for listed in ranked.iter_mut().filter(|it| it.0.is_above_current) {
+                listed.1 = rank_above_current(&bucket, &lifecycle_subject(listed), day);
+            }
             Box::pin(self.apply_to_versions(&bucket, ranked, (now, day), obstacles)).await;
             if !listings.is_empty() {
                 self.catalog.rest(Pace::of(Backlog::Lifecycle), started).await;

@@ -23,6 +23,8 @@ use quorate_registry::settings::lifecycle::{
 };
 use quorate_store::{MetaStore, Visit};
 
+use super::lifecycle::rank_above_current;
+
 /// The times of the next actions, in milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DueTimes {
@@ -67,6 +69,19 @@ pub(super) fn due_times(
     evaluation.run(meta, keys).map_or(DueTimes { versions: 0, uploads: 0 }, |()| evaluation.due)
 }
 
+fn subject_of<'a>(
+    key: &'a [u8],
+    version: &'a VersionContents,
+    rank: VersionPosition,
+) -> Option<LifecycleSubject<'a>> {
+    Some(LifecycleSubject {
+        key: std::str::from_utf8(key).ok()?,
+        object: version.object.as_ref().map(|object| (object.size, &object.settings.tags)),
+        written: UnixMillis(version.written.millis()),
+        rank,
+    })
+}
+
 impl Evaluation<'_> {
     fn run(&mut self, meta: &dyn MetaStore, keys: &ShardSegment) -> Option<()> {
         self.scan(meta, keys, TableId::Objects, Self::add_object)?;
@@ -78,7 +93,7 @@ impl Evaluation<'_> {
         for (key, History { current, succession, .. }) in std::mem::take(&mut self.histories) {
             let is_lone = current.object.is_none() && succession.noncurrent == 0;
             let rank = if is_lone { VersionPosition::LoneMarker } else { VersionPosition::Current };
-            self.schedule(&key, &current, rank)?;
+            self.schedule(&current, &subject_of(&key, &current, rank)?);
         }
         if self.bucket.settings.lifecycle.iter().any(|rule| rule.abort_uploads.is_some()) {
             self.scan(meta, keys, TableId::Uploads, Self::add_upload)?;
@@ -134,7 +149,11 @@ impl Evaluation<'_> {
         if name < history.state.name || (name > history.state.name && withdrawal.is_some()) {
             let written = UnixMillis(version.written.millis());
             let rank = history.succession.pass_noncurrent(written, withdrawal);
-            self.schedule(&key, &version, rank)?;
+            let mut subject = subject_of(&key, &version, rank)?;
+            if name > history.state.name {
+                subject.rank = rank_above_current(self.bucket, &subject, self.day);
+            }
+            self.schedule(&version, &subject);
         } else if name == history.state.name && history.state.location == VersionLocation::OwnRow {
             history.current = version;
         }
@@ -156,32 +175,20 @@ impl Evaluation<'_> {
         Some(())
     }
 
-    fn schedule(
-        &mut self,
-        key: &[u8],
-        version: &VersionContents,
-        rank: VersionPosition,
-    ) -> Option<()> {
+    fn schedule(&mut self, version: &VersionContents, subject: &LifecycleSubject<'_>) {
         let (settings, object, day) = (&self.bucket.settings, version.object.as_ref(), self.day);
-        let subject = LifecycleSubject {
-            key: std::str::from_utf8(key).ok()?,
-            object: object.map(|object| (object.size, &object.settings.tags)),
-            written: UnixMillis(version.written.millis()),
-            rank,
-        };
         let class = object.map(|object| object.class).unwrap_or_default();
         for rule in settings.lifecycle.chunks(1) {
             let due = earliest(|now| {
                 let now = UnixMillis(now);
-                let is_locked = rank != VersionPosition::Current
+                let is_locked = subject.rank != VersionPosition::Current
                     && object
                         .is_some_and(|it| it.lock.check_deletion(Bypass::Nothing, now).is_err());
-                (!is_locked && is_expired(rule, &subject, now, day))
-                    || class_due((rule, settings.small_objects), (&subject, class), now, day)
+                (!is_locked && is_expired(rule, subject, now, day))
+                    || class_due((rule, settings.small_objects), (subject, class), now, day)
                         .is_some()
             });
             self.due.versions = self.due.versions.min(due);
         }
-        Some(())
     }
 }

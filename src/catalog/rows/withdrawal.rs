@@ -23,8 +23,6 @@ pub(crate) struct Withdrawal {
 /// The state that ranks the noncurrent versions of one key, which are visited newest first.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Succession {
-    /// The date of the last visited version.
-    previous: Option<UnixMillis>,
     /// The date of the last visited version that no client has deleted at the source.
     successor: Option<UnixMillis>,
     /// The number of visited noncurrent versions.
@@ -34,7 +32,7 @@ pub(crate) struct Succession {
 impl Succession {
     /// Visits the current version.
     pub(crate) const fn pass_current(&mut self, written: UnixMillis) {
-        (self.previous, self.successor) = (Some(written), Some(written));
+        self.successor = Some(written);
     }
 
     /// Visits a noncurrent version, and returns its rank. A withdrawn version may have been current
@@ -44,10 +42,9 @@ impl Succession {
         written: UnixMillis,
         withdrawal: Option<Withdrawal>,
     ) -> VersionPosition {
-        let previous = self.previous.replace(written).unwrap_or(written);
         let since = match withdrawal.and_then(|it| it.received) {
-            Some(received) => previous.max(UnixMillis(received.millis())),
-            None => self.successor.replace(written).unwrap_or(previous),
+            Some(received) => self.successor.unwrap_or(written).max(UnixMillis(received.millis())),
+            None => self.successor.replace(written).unwrap_or(written),
         };
         let newer = self.noncurrent;
         self.noncurrent = newer.saturating_add(1);

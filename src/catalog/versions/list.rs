@@ -60,6 +60,8 @@ pub struct ListedVersion {
     pub(crate) name: VersionName,
     /// The mark of a withdrawn version that is not current.
     pub(crate) withdrawal: Option<Withdrawal>,
+    /// Whether the version is newer than the current one, which only a withdrawn version can be.
+    pub(crate) is_above_current: bool,
 }
 
 impl ListedVersion {
@@ -171,6 +173,7 @@ impl Catalog {
                 record_write: None,
                 name: VersionName::FIRST,
                 withdrawal: None,
+is_above_current: false,
             })))
         });
         let added: Vec<VersionEntry> = added.collect();
@@ -359,6 +362,7 @@ impl VersionsPage {
             record_write,
             name,
             withdrawal,
+            is_above_current: name > listed_key.version_state.name,
         };
         self.entries.push(VersionEntry::Version(Box::new(listed)));
     }
