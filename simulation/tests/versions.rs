@@ -12,7 +12,7 @@ use futures_util::future::{Either, join, join_all, select};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{Key, NodeId};
 use quorate_catalog::{
-    CatalogError, DeletionRequest, LegalHold, ListVersions, ListedVersion, NewObject, ObjectLock,
+    CatalogError, DeletionRequest, LegalHold, ListObjects, ListVersions, ListedVersion, NewObject, ObjectLock,
     ObjectSettings, VersionEntry, VersionId, WriteCondition,
 };
 use quorate_cluster::tables::Level;
@@ -634,29 +634,35 @@ fn undecided_write_from_before_versioning_does_not_replace_the_null_version() {
         let (name, owner) = ("young".parse().unwrap(), OwnerId("o".to_owned()));
         let request = CreateBucket::new(name, owner, Level::Strong);
         let before = catalog.registry().create_bucket(request).await.unwrap();
-        let put = async |size: usize| {
+        let names = ["listed", "read", "versions"];
+let put = async |name: &str, size: usize| {
             let (node, mut body) = (harness.node(2), ReadyBody::new(vec![7; size]));
             let (object, always) = (NewObject::default(), WriteCondition::Always);
-            Box::pin(node.catalog.put_object(&before, key("k"), object, always, &mut body)).await
+            Box::pin(node.catalog.put_object(&before, key(name), object, always, &mut body)).await
         };
         harness.sleep(Duration::from_secs(3)).await;
-        put(100).await.unwrap();
+for name in names {put(name, 100).await.unwrap();}
         harness.sleep(Duration::from_secs(1)).await;
         let (isolated, others) = (TestCluster::id(2), [0, 1].map(TestCluster::id));
         others.iter().for_each(|other| network.cut(isolated, *other));
-        put(200).await.unwrap_err();
+        for result in join_all(names.map(|name| put(name, 200))).await {result.unwrap_err();}
         harness.cluster.crash(isolated);
         harness.sleep(Duration::from_secs(15)).await;
         let bucket = catalog.registry().set_versioning(&before, Versioning::Enabled).await.unwrap();
         let harness = TestCluster { cluster: Arc::clone(&harness.cluster), bucket };
-        assert_eq!(harness.size(0, "k", Some(VersionId::Null)).await, Some(100));
+        assert_eq!(harness.size(0, "read", Some(VersionId::Null)).await, Some(100));
+        let objects = ListObjects { prefix: "listed".into(), max: 9, ..<_>::default() };
+        Box::pin(catalog.list_objects(&harness.bucket, &objects)).await.unwrap();
+        let versions = ListVersions { prefix: "versions".into(), max: 9, ..<_>::default() };
+        Box::pin(catalog.list_versions(&harness.bucket, &versions)).await.unwrap();
 
         others.iter().for_each(|other| network.heal(isolated, *other));
         harness.restart(2).await;
         harness.sleep(Duration::from_secs(15)).await;
         harness.cluster.crash(TestCluster::id(1));
 
-        let size = harness.size(2, "k", Some(VersionId::Null)).await;
-        assert_eq!(size, Some(100), "the null version was replaced");
+let mut sizes = Vec::new();
+for name in names {sizes.push(harness.size(2, name, Some(VersionId::Null)).await);}
+        assert_eq!(sizes, [Some(100); 3], "the null version was replaced in {names:?}");
     });
 }

@@ -53,7 +53,7 @@ pub(super) fn overflow_sequencer(sort: &[u8]) -> Option<u64> {
     (name.order == OVERFLOW_ORDER).then_some(!name.salt)
 }
 
-fn row_to_change<'a, R: OutboxRow>(
+pub(super) fn row_to_change<'a, R: OutboxRow>(
     bucket: &BucketRecord,
     row: &'a RowKey,
     begun: HybridTime,

@@ -7,7 +7,7 @@ use crate::error::CatalogError;
 use crate::origin::import_of;
 use crate::pagination::{page_start, scan_nonempty_page};
 use crate::records::ObjectRecord;
-use crate::rows::ObjectRow;
+use crate::rows::{ObjectRow, VersionId};
 use crate::service::Catalog;
 use quorate_base::types::Key;
 use quorate_cluster::tables::{
@@ -72,7 +72,7 @@ impl Catalog {
         bucket: &BucketRecord,
         request: &ListObjects,
     ) -> Result<ListPage, CatalogError> {
-        let query = ScanQuery {
+        let query = || ScanQuery {
             table: TableId::Objects,
             slices: shards(bucket),
             prefix: request.prefix.clone(),
@@ -83,23 +83,41 @@ impl Catalog {
             level: bucket.level,
             shown: ScanVisibility::Ordinary,
         };
-        let ScanPage { entries, next, served } =
-            scan_nonempty_page(&self.coordinator, query).await?;
+        let scanned = scan_nonempty_page(&self.coordinator, query()).await?;
+        let page = ListPage::decode(&scanned)?;
+        if bucket.is_versioned()
+            && page.entries.iter().any(ListEntry::is_null_version)
+            && Box::pin(self.fence_scanned(bucket, &scanned.entries)).await?
+        {
+            return ListPage::decode(&Box::pin(scan_nonempty_page(&self.coordinator, query())).await?);
+        }
+        Ok(page)
+    }
+}
+
+impl ListEntry {
+    fn is_null_version(&self) -> bool {
+        matches!(self, Self::Object(it) if it.version.is_none_or(|id| id == VersionId::Null))
+    }
+}
+
+impl ListPage {
+    fn decode(ScanPage { entries, next, served }: &ScanPage) -> Result<Self, CatalogError> {
         // Continue after the last returned entry, because clients can use that as a marker.
         let last = entries.last().map(|entry| entry.position().clone());
         let mut listed = Vec::with_capacity(entries.len());
         for entry in entries {
             match entry {
-                ScanEntry::Prefix(prefix) => listed.push(ListEntry::CommonPrefix(prefix)),
+                ScanEntry::Prefix(prefix) => listed.push(ListEntry::CommonPrefix(prefix.clone())),
                 ScanEntry::Row { sort, record } => {
-                    let key = Key::new(sort)
+                    let key = Key::new(sort.clone())
                         .map_err(|error| CatalogError::Internal { reason: error.to_string() })?;
                     listed.extend(
-                        ObjectRow::decode_listing_entry(&record, key)?.map(ListEntry::Object),
+                        ObjectRow::decode_listing_entry(record, key)?.map(ListEntry::Object),
                     );
                 }
             }
         }
-        Ok(ListPage { entries: listed, next: next.and(last), served })
+        Ok(Self { entries: listed, next: next.as_ref().and(last), served: *served })
     }
 }

@@ -15,11 +15,9 @@ use crate::rows::{
 };
 use crate::service::{Catalog, ReplicationParams};
 use quorate_base::causality::HybridTime;
-use quorate_base::codec::encode_format;
 use quorate_base::env::UnixMillis;
-use quorate_base::env::mutation::has_bug;
 use quorate_base::types::{Key, UploadId, boxed_future};
-use quorate_cluster::tables::{Level, ReadDetail, RowKey, ServiceLevel, era_of};
+use quorate_cluster::tables::{ReadDetail, ServiceLevel};
 use quorate_registry::BucketRecord;
 
 use super::cursor::VersionCursor;
@@ -109,7 +107,7 @@ impl Catalog {
             }
             let current = read.row.ok_or_else(not_found)?;
             let version_state = VersionState::of(&current).ok_or_else(not_found)?;
-            if version_state.null().is_some() && self.predates_versioning(bucket, &current) {
+            if self.needs_fence(bucket, &current) {
                 boxed_future(|| self.fence_record(bucket, &row)).await?;
                 continue;
             }
@@ -157,23 +155,6 @@ impl Catalog {
         }
         let reason = "the key's current version was deleted repeatedly during the read".to_owned();
         Err(CatalogError::SlowDown { reason })
-    }
-
-    /// Returns whether no round has written `record` since versioning was enabled. A minority of the
-    /// replicas may then hold a later write that would replace the `null` version.
-    fn predates_versioning(&self, bucket: &BucketRecord, record: &ObjectRow) -> bool {
-        let era = record.version.ballot().era;
-        bucket.is_versioned()
-            && bucket.level == Level::Strong
-            && era < era_of(bucket.epoch)
-            && era < era_of(self.registry.versioned_since(bucket))
-            && !has_bug("null-version-not-fenced")
-    }
-
-    /// Rewrites an object record in the current epoch, whose ballots outrank every earlier write.
-    async fn fence_record(&self, bucket: &BucketRecord, row: &RowKey) -> Result<(), CatalogError> {
-        let tombstone = encode_format(&ObjectRow::tombstone(bucket.id, bucket.epoch))?;
-        Ok(self.coordinator.rewrite_latest(row, usize::from(bucket.n), tombstone.into()).await?)
     }
 
     /// Looks up a key whose row was vacant and had the bucket epoch `row_epoch`.

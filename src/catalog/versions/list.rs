@@ -215,7 +215,11 @@ is_above_current: false,
                 level: bucket.level,
                 shown: ScanVisibility::All,
             };
-            let object_rows = self.coordinator.scan_within(&query, segment).await?;
+            let mut object_rows = self.coordinator.scan_within(&query, segment).await?;
+            // No client sees the listing of a segment.
+            if segment.is_none() && Box::pin(self.fence_scanned(bucket, &object_rows.entries)).await? {
+                object_rows = self.coordinator.scan(&query).await?;
+            }
             // Restart the cursor. Version rows that were read before these object records may lack
             // the versions that became noncurrent between the two reads.
             builder.rows = rows();

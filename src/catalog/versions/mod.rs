@@ -49,6 +49,7 @@ mod absent;
 mod add;
 mod amend;
 mod cursor;
+mod fence;
 mod find;
 mod list;
 mod remove;
