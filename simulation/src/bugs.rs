@@ -923,10 +923,7 @@ pub const NAMED: &[Bug] = &[
     ),
     test(
         ("version-not-withdrawn", "A backup does not learn that a version was deleted."),
-        (
-            "version_deletions",
-            "backup_survives_the_deletion_of_all_versions_from_the_newest",
-        ),
+        ("version_deletions", "backup_survives_the_deletion_of_all_versions_from_the_newest"),
         "the backup is stale",
     ),
     test(

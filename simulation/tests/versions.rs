@@ -12,8 +12,8 @@ use futures_util::future::{Either, join, join_all, select};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::{Key, NodeId};
 use quorate_catalog::{
-    CatalogError, DeletionRequest, LegalHold, ListObjects, ListVersions, ListedVersion, NewObject, ObjectLock,
-    ObjectSettings, VersionEntry, VersionId, WriteCondition,
+    CatalogError, DeletionRequest, LegalHold, ListObjects, ListVersions, ListedVersion, NewObject,
+    ObjectLock, ObjectSettings, VersionEntry, VersionId, WriteCondition,
 };
 use quorate_cluster::tables::Level;
 use quorate_node::Node;
@@ -635,17 +635,21 @@ fn undecided_write_from_before_versioning_does_not_replace_the_null_version() {
         let request = CreateBucket::new(name, owner, Level::Strong);
         let before = catalog.registry().create_bucket(request).await.unwrap();
         let names = ["listed", "read", "versions"];
-let put = async |name: &str, size: usize| {
+        let put = async |name: &str, size: usize| {
             let (node, mut body) = (harness.node(2), ReadyBody::new(vec![7; size]));
             let (object, always) = (NewObject::default(), WriteCondition::Always);
             Box::pin(node.catalog.put_object(&before, key(name), object, always, &mut body)).await
         };
         harness.sleep(Duration::from_secs(3)).await;
-for name in names {put(name, 100).await.unwrap();}
+        for name in names {
+            put(name, 100).await.unwrap();
+        }
         harness.sleep(Duration::from_secs(1)).await;
         let (isolated, others) = (TestCluster::id(2), [0, 1].map(TestCluster::id));
         others.iter().for_each(|other| network.cut(isolated, *other));
-        for result in join_all(names.map(|name| put(name, 200))).await {result.unwrap_err();}
+        for result in join_all(names.map(|name| put(name, 200))).await {
+            result.unwrap_err();
+        }
         harness.cluster.crash(isolated);
         harness.sleep(Duration::from_secs(15)).await;
         let bucket = catalog.registry().set_versioning(&before, Versioning::Enabled).await.unwrap();
@@ -661,8 +665,10 @@ for name in names {put(name, 100).await.unwrap();}
         harness.sleep(Duration::from_secs(15)).await;
         harness.cluster.crash(TestCluster::id(1));
 
-let mut sizes = Vec::new();
-for name in names {sizes.push(harness.size(2, name, Some(VersionId::Null)).await);}
+        let mut sizes = Vec::new();
+        for name in names {
+            sizes.push(harness.size(2, name, Some(VersionId::Null)).await);
+        }
         assert_eq!(sizes, [Some(100); 3], "the null version was replaced in {names:?}");
     });
 }

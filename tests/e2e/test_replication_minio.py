@@ -2,7 +2,9 @@
 
 import datetime
 import secrets
+from collections.abc import Callable
 from types import SimpleNamespace
+from typing import Any
 
 import pytest
 from minio import Minio
@@ -194,3 +196,23 @@ def test_a_missing_bucket_is_retried_and_minios_sdk_configures_the_rule(pair, cl
     it.remote.create_bucket(Bucket=it.copy)
     catch_up(it.node, it.bucket)
     assert stored(it.remote, it.copy) == {"k": b"late"}
+
+
+def test_a_versioned_target_follows_undone_changes_and_loses_no_version(pair: Callable[..., Any]) -> None:
+    it = pair(versioned=True)
+    replicate(it.s3, it.bucket, rule(it.arn))
+    where = {"Bucket": it.bucket, "Key": "k"}
+    good = it.s3.put_object(**where, Body=b"good")
+    marker = it.s3.delete_object(**where)
+    bad, worse = (it.s3.put_object(**where, Body=body) for body in (b"bad", b"worse"))
+    catch_up(it.node, it.bucket)
+
+    seen = []
+    for deleted in (worse, bad, marker, good):
+        it.s3.delete_object(**where, VersionId=deleted["VersionId"])
+        catch_up(it.node, it.bucket)
+        exists = it.remote.list_objects_v2(Bucket=it.copy)["KeyCount"]
+        seen.append(it.remote.get_object(Bucket=it.copy, Key="k")["Body"].read() if exists else None)
+
+    assert seen == [b"bad", None, b"good", b"good"]
+    assert bodies(it.remote, it.copy, "k") == [b"good", b"bad", b"worse", b"bad", b"good"]

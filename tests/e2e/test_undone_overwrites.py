@@ -3,7 +3,10 @@
 from collections.abc import Callable
 from typing import Any
 
-from replicas import ENABLED, add_target, catch_up, new_bucket, replicate, rule, verify
+import pytest
+
+from cluster import until
+from replicas import ENABLED, PATIENCE_SECONDS, add_target, catch_up, new_bucket, replicate, rule, verify
 
 
 def test_a_restore_returns_the_version_that_was_current_at_the_source(new_cluster: Callable[..., Any]) -> None:
@@ -30,3 +33,25 @@ def test_a_restore_returns_the_version_that_was_current_at_the_source(new_cluste
         listed = [(it["VersionId"], it["IsLatest"]) for page in pages for it in page["Versions"]]
         assert listed == [(worse, False), (bad, False), (good, True)]
     assert verify(node, backup) == (0, {})
+
+
+@pytest.mark.lengthy
+def test_a_backup_with_its_own_target_takes_back_a_version_that_it_expired(new_cluster: Callable[..., Any]) -> None:
+    cluster = new_cluster(1, s3_config='lifecycle_day = "1s"')
+    node = cluster.nodes[0]
+    s3 = node.s3()
+    source, backup, further = (new_bucket(s3, versioned=True) for _ in range(3))
+    for origin, destination in ((source, backup), (backup, further)):
+        replicate(s3, origin, rule(add_target(node, node.endpoint, destination, cluster.key)))
+    expiry = {**ENABLED, "Filter": {}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
+    s3.put_bucket_lifecycle_configuration(Bucket=backup, LifecycleConfiguration={"Rules": [expiry]})
+
+    def retained() -> list[str]:
+        return [it["VersionId"] for it in s3.list_object_versions(Bucket=backup).get("Versions", [])]
+
+    _, bad = (s3.put_object(Bucket=source, Key="k", Body=it)["VersionId"] for it in (b"good", b"bad"))
+    until(lambda: retained() == [bad], PATIENCE_SECONDS, lambda: f"the backup has {retained()}")
+    s3.delete_object(Bucket=source, Key="k", VersionId=bad)
+    catch_up(node, source)
+
+    assert s3.get_object(Bucket=backup, Key="k")["Body"].read() == b"good"

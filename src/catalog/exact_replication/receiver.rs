@@ -128,6 +128,7 @@ impl ReplicaReceiver<'_> {
             }
             incoming.body = Box::pin(self.receive_body(&incoming.change, data, now)).await?;
         }
+        Box::pin(self.void_expiry(&mut incoming)).await?;
         let outcome = self.merge_with_retries(&Arc::new(incoming), begun).await?;
         if outcome == ReplicaOutcome::Applied {
             reservation.into_iter().for_each(QuotaReservation::done);

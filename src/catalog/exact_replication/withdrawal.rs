@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use crate::change_recorder::{ReplicaEffect, VersionNote};
+use crate::change_stamper::is_replicated;
 use crate::delivery_request::DeliveryRequest;
 use crate::error::CatalogError;
 use crate::rows::{ObjectRow, VersionId, VersionName, VersionRow, VersionState, Withdrawal};
@@ -123,6 +124,23 @@ impl Incoming {
 }
 
 impl ReplicaReceiver<'_> {
+    /// Makes a version that its source sends again survive its expiry at this backup. The backup's own
+    /// sites and targets have the tombstone too, so overriding it here would not suffice.
+    pub(super) async fn void_expiry(&self, incoming: &mut Incoming) -> Result<(), CatalogError> {
+        let (bucket, change) = (self.bucket, &incoming.change);
+        let is_resent = change.kind == EventKind::Existing && !incoming.is_from_site();
+        let is_live =
+            change.is_versioned && change.object().is_some() && change.withdrawal.is_none();
+        if is_resent && is_live && is_replicated(bucket) {
+            let row = version_row(bucket, &change.key, change.name);
+            let row = self.catalog.read_row_of_version(bucket, &row).await?;
+            let expiry = row.as_ref().and_then(deleted_in).filter(|it| it.is_expiry);
+            let stamps = &mut incoming.change.stamps;
+            stamps.survived = expiry.map(|it| it.data).or(stamps.survived);
+        }
+        Ok(())
+    }
+
     /// Marks a version as withdrawn, even if it has yet to arrive.
     pub(super) async fn withdraw(
         &self,

@@ -145,7 +145,8 @@ pub(super) fn rank_above_current(
         return subject.rank;
     }
     let current = LifecycleSubject { rank: VersionPosition::Current, ..*subject };
-    let end = earliest(|now| is_expired(&bucket.settings.lifecycle, &current, UnixMillis(now), day));
+    let end =
+        earliest(|now| is_expired(&bucket.settings.lifecycle, &current, UnixMillis(now), day));
     VersionPosition::Noncurrent { since: since.max(UnixMillis(end)), newer }
 }
 

@@ -89,7 +89,9 @@ impl Catalog {
             && page.entries.iter().any(ListEntry::is_null_version)
             && Box::pin(self.fence_scanned(bucket, &scanned.entries)).await?
         {
-            return ListPage::decode(&Box::pin(scan_nonempty_page(&self.coordinator, query())).await?);
+            return ListPage::decode(
+                &Box::pin(scan_nonempty_page(&self.coordinator, query())).await?,
+            );
         }
         Ok(page)
     }

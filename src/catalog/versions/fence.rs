@@ -35,7 +35,11 @@ impl Catalog {
     }
 
     /// Rewrites an object record in the current epoch, whose ballots outrank every earlier write.
-    pub(super) async fn fence_record(&self, bucket: &BucketRecord, row: &RowKey) -> Result<(), CatalogError> {
+    pub(super) async fn fence_record(
+        &self,
+        bucket: &BucketRecord,
+        row: &RowKey,
+    ) -> Result<(), CatalogError> {
         let subject = row_to_change::<ObjectRow>(bucket, row, self.coordinator.context().now());
         let unchanged = |current: Option<&ObjectRow>, inline: &Bytes| {
             current.map(|it| NewRow { record: it.clone(), inline: inline.clone() }).ok_or(())

@@ -173,7 +173,7 @@ impl Catalog {
                 record_write: None,
                 name: VersionName::FIRST,
                 withdrawal: None,
-is_above_current: false,
+                is_above_current: false,
             })))
         });
         let added: Vec<VersionEntry> = added.collect();
@@ -217,7 +217,9 @@ is_above_current: false,
             };
             let mut object_rows = self.coordinator.scan_within(&query, segment).await?;
             // No client sees the listing of a segment.
-            if segment.is_none() && Box::pin(self.fence_scanned(bucket, &object_rows.entries)).await? {
+            if segment.is_none()
+                && Box::pin(self.fence_scanned(bucket, &object_rows.entries)).await?
+            {
                 object_rows = self.coordinator.scan(&query).await?;
             }
             // Restart the cursor. Version rows that were read before these object records may lack
