@@ -733,6 +733,11 @@ pub const NAMED: &[Bug] = &[
         "a PUT fails although a majority responds",
     ),
     test(
+        ("sloppy-value-without-mark", "A sloppy write does not wait for its bucket's mark."),
+        ("strong", "outages::first_value_of_a_bucket_needs_a_majority"),
+        "I2: a deletion cannot see an acknowledged value",
+    ),
+    test(
         ("deletion-ignores-hinted-values", "A bucket deletion asks only the replicas."),
         ("strong", "outages::bucket_is_not_deleted_while_only_fallback_nodes_hold_a_value"),
         "I2: a bucket is deleted with an acknowledged value",

@@ -23,6 +23,7 @@ use super::rows::{BucketRow, BucketState};
 use super::service::Registry;
 use super::settings::{BucketSettings, Ownership, Placement, PublicAccessBlock};
 use super::shards::new_bucket_id;
+use super::sloppy_values::tracks_sloppy_values;
 use super::subscriptions::check_subscriptions;
 
 /// Default replication factor of a bucket.
@@ -106,6 +107,7 @@ impl CreateBucket {
             lock: locked.then(LockRule::default),
             settings: Arc::clone(&self.settings),
             sloppy_until: None,
+            has_sloppy_values: tracks_sloppy_values(coordinator).then_some(false),
             entry_changed: None,
             plain_since: None,
             versioned_since: None,

@@ -273,7 +273,11 @@ impl RegistryCache {
 
     /// Returns the row of the named bucket, in any state.
     pub(super) fn bucket_row(&self, name: &str) -> Option<BucketRow> {
-        self.tables.read().buckets.get(name).map(|cached| cached.row.clone())
+        self.read_bucket(name, BucketRow::clone)
+    }
+
+    pub(super) fn read_bucket<T>(&self, name: &str, read: impl Fn(&BucketRow) -> T) -> Option<T> {
+        self.tables.read().buckets.get(name).map(|cached| read(&cached.row))
     }
 
     /// Returns the bucket with this ID, unless it was deleted.

@@ -141,10 +141,9 @@ impl Registry {
             level = Level::All;
             self.require_no_hints().await?;
         }
-        let bucket = row.record();
-        let is_empty = self.contents.is_empty(&bucket, level).await?;
+        let is_empty = self.contents.is_empty(&row.record(), level).await?;
         if is_empty && !row.may_be_under_replicated() {
-            Box::pin(self.require_no_sloppy_values(&bucket)).await?;
+            Box::pin(self.require_no_sloppy_values(row)).await?;
         }
         Ok(is_empty)
     }

@@ -61,6 +61,10 @@ pub(super) struct BucketRow {
     /// cleared once a later repair has verified that the replicas are in sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) sloppy_until: Option<HybridTime>,
+    /// Whether key-value entries may have been written with a sloppy quorum while the bucket's own
+    /// level was not sloppy. This is unknown if an earlier release has served the bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) has_sloppy_values: Option<bool>,
     /// Epoch at which the bucket last stopped being `strong`, if it ever did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) plain_since: Option<u64>,
@@ -297,6 +301,7 @@ mod tests {
             lock: None,
             settings: Arc::default(),
             sloppy_until: None,
+            has_sloppy_values: None,
             entry_changed: None,
             plain_since: None,
             versioned_since: None,

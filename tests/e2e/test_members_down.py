@@ -22,8 +22,7 @@ def test_purges_and_bucket_changes_continue_while_two_members_are_down(small_clu
     cluster = small_cluster(5, zones=ZONES, more_config=FAST_PURGES)
     first, _, third, *down = cluster.nodes
     client, kv = first.s3(), Kv(first)
-    first.cli("bucket", "create", "empty", "--kv", "strong")
-    for bucket in ("values", "versioned"):
+    for bucket in ("values", "empty", "versioned"):
         client.create_bucket(Bucket=bucket)
     # Node 3 replicates a third of the partitions. The 64 index shards cannot all miss those in practice.
     buckets, keys = [f"objects-{number}" for number in range(4)], [f"key-{number}" for number in range(30)]
@@ -37,9 +36,9 @@ def test_purges_and_bucket_changes_continue_while_two_members_are_down(small_clu
     for bucket in buckets:
         client.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key} for key in keys]})
     assert kv.delete("values", "key").status < 300
-    first.cli("bucket", "delete", "empty")
-    # The two members could have acknowledged a value in any bucket with siblings.
-    assert "may hold key-value entries" in first.cli("bucket", "delete", "versioned", check=False).stderr
+    client.delete_bucket(Bucket="empty")
+    # The two members could have acknowledged another value.
+    assert "may hold key-value entries" in first.cli("bucket", "delete", "values", check=False).stderr
     client.put_bucket_versioning(Bucket="versioned", VersioningConfiguration={"Status": "Enabled"})
 
     wait_for(first, lambda: purged(third) > 0, 60)

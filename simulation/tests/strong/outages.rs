@@ -284,15 +284,13 @@ fn no_replica_purges_if_the_epoch_changes_during_the_round() {
 }
 
 #[test]
-fn bucket_is_changed_with_two_members_down_and_deleted_with_one() {
+fn bucket_is_changed_and_deleted_while_two_members_are_down() {
     with_members(5, Level::Strict, |harness| async move {
         harness.take_down(&[3, 5]).await;
         let registry = harness.node(1).registry().clone();
 
         registry.set_level(&harness.bucket, Level::Strong).await.unwrap();
         let versioned = harness.enable_versioning().await.unwrap();
-        harness.start(5).await;
-        harness.sleep(DETECTION).await;
         registry.delete_bucket(&versioned).await.unwrap();
 
         harness.start(3).await;
@@ -302,11 +300,35 @@ fn bucket_is_changed_with_two_members_down_and_deleted_with_one() {
 }
 
 #[test]
-fn bucket_is_not_deleted_while_only_fallback_nodes_hold_a_value() {
+fn first_value_of_a_bucket_needs_a_majority() {
     with_members(5, Level::Strong, |harness| async move {
         harness.sleep(5).await;
         harness.cut_off(&[4, 5]).await;
-        let (fallback, options) = (harness.node(4), (Level::Quorum, KvBase::Anything));
+        let (node, options) = (harness.node(4), (Level::Quorum, KvBase::Anything));
+
+        let put = node.catalog.kv().put(&harness.bucket, &key("k"), options, "v".into()).await;
+
+        harness.node(1).registry().delete_bucket(&harness.bucket).await.unwrap();
+        assert!(put.is_err(), "I2: the bucket was deleted with an acknowledged value");
+    });
+}
+
+#[test]
+fn bucket_is_not_deleted_while_only_fallback_nodes_hold_a_value() {
+    assert_stranded_value_prevents_deletion(&[4, 5], Level::Quorum);
+}
+
+#[test]
+fn bucket_is_not_deleted_while_only_one_node_holds_a_value() {
+    assert_stranded_value_prevents_deletion(&[4], Level::Eventual);
+}
+
+fn assert_stranded_value_prevents_deletion(isolated: &[u8], level: Level) {
+    with_members(5, Level::Strong, |harness| async move {
+        harness.delete_value("first", harness.put_value(1, "first").await).await;
+        harness.sleep(5).await;
+        harness.cut_off(isolated).await;
+        let (fallback, options) = (harness.node(4), (level, KvBase::Anything));
         fallback.catalog.kv().put(&harness.bucket, &key("k"), options, "v".into()).await.unwrap();
 
         let early = harness.node(1).registry().delete_bucket(&harness.bucket).await;
@@ -322,6 +344,7 @@ fn bucket_is_not_deleted_while_only_fallback_nodes_hold_a_value() {
 #[test]
 fn value_on_a_reachable_fallback_node_prevents_the_deletion_until_it_is_deleted() {
     with_members(4, Level::Strong, |harness| async move {
+        assert!(harness.node(1).registry().await_sloppy_values(&harness.bucket).await);
         harness.sleep(5).await;
         harness.cut_off(&[4]).await;
         let written = harness.put_value(4, "k").await;

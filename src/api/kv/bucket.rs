@@ -28,6 +28,11 @@ pub(super) async fn create(
     let settings = Arc::new(BucketSettings { kv, ..BucketSettings::default() });
     let creation = CreateBucket { settings, ..CreateBucket::new(parsed, owner.clone(), level) };
     let status = match registry.create_bucket(creation).await {
+        Ok(bucket) if kv == KvMode::Siblings => {
+            // The first write then needs no metadata voters.
+            registry.await_sloppy_values(&bucket).await;
+            StatusCode::CREATED
+        }
         Ok(_) => StatusCode::CREATED,
         Err(RegistryError::BucketOwned) => {
             if registry.bucket(name).is_none_or(|existing| existing.settings.kv != kv) {

@@ -31,7 +31,7 @@ use super::kv::KvBase;
 use super::kv_row::{KvRow, KvSibling};
 use super::sibling_update::{CounterSum, SiblingUpdate, totals_by_actor};
 use super::state::{KeyRecord, KvState, LiveValue, tag_of};
-use super::subscribers::{check_entry_write, write_level};
+use super::subscribers::{check_entry_write, without_fallbacks, write_level};
 use super::value::{Attributes, KvType, KvValue};
 use super::write::{KvChange, KvWrite, KvWriteError, check_type};
 
@@ -280,7 +280,13 @@ impl KvStore<'_> {
                 }
             }
             let record = encode_format(&request)?.into();
-            let level = self.level_for_targets((bucket, key), write_level(bucket, level));
+            let mut level = self.level_for_targets((bucket, key), write_level(bucket, level));
+            if level.is_sloppy()
+                && !self.registry.admit_sloppy_values(bucket)
+                && !Box::pin(self.registry.await_sloppy_values(bucket)).await
+            {
+                level = without_fallbacks(level, n);
+            }
             let write = NewWrite { record, inline: Bytes::new(), n, level, begun };
             match self.coordinator.write(&row, write).await {
                 Ok(receipt) => return Ok((decode_format(&receipt.record)?, receipt.served)),

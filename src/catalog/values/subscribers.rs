@@ -47,15 +47,18 @@ pub(super) fn check_entry_write(
 /// Returns the level for a write of siblings. A switch asks only a majority of the replicas for
 /// pending changes, so a bucket with site copies acknowledges no write that a majority lacks.
 pub(super) fn write_level(bucket: &BucketRecord, level: Level) -> Level {
-    let n = usize::from(bucket.n);
     match bucket.settings.has_site_copies()
         && level.is_sloppy()
         && !has_bug("sloppy-write-with-copies")
     {
         false => level,
-        true if level.writes(n) > Level::Strict.writes(n) => Level::All,
-        true => Level::Strict,
+        true => without_fallbacks(level, bucket.n.into()),
     }
+}
+
+/// Returns the lowest level that satisfies `level` and writes to a majority of the `n` replicas.
+pub(super) fn without_fallbacks(level: Level, n: usize) -> Level {
+    if level.writes(n) > Level::Strict.writes(n) { Level::All } else { Level::Strict }
 }
 
 /// The fields of a subscription's coverage document that show whether it has met an entry.
