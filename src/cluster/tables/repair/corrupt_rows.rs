@@ -26,6 +26,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 
+use crate::membership::facts::VERIFIED_COPY_REVISION;
 use crate::tables::quorum::level::Level;
 use crate::tables::quorum::plan::ReplicaPlan;
 use crate::tables::replica::digest::digest_of;
@@ -238,11 +239,17 @@ impl Coordinator {
         if let Some(error) = failure {
             return Err(error);
         }
+        // An earlier release would take the empty bytes of a promise for the object's data.
         if row.table == TableId::Objects
             && (responded < all || all == 0)
-            && self.copies_if_corrupt(row, flags.n.into()).await.is_some_and(|it| it.unknown == 0)
+            && self.member_below(VERIFIED_COPY_REVISION)?.is_none()
+            && let Some(copies) = self.copies_if_corrupt(row, flags.n.into()).await
+            && copies.unknown == 0
+            && !copies.intact.contains(&record)
         {
             self.replica.damage.beyond_repair.lock().insert(row.clone());
+        } else {
+            self.replica.damage.beyond_repair.lock().remove(row);
         }
         let is_in_flight = self.is_recent_decision(row, &record)?;
         if responded < all || all == 0 || !plan.is_owner(self.context.node) || is_in_flight {
