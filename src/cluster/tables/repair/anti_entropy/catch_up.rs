@@ -40,8 +40,11 @@ impl Repair {
             .shift(partition)
             .map(|reassignment| &reassignment.before[..])
             .unwrap_or_default();
-        // A replica that is being rebuilt has lost the data for which it counted.
-        let local = Some(me).filter(|_| self.local_status().rebuilt.has(partition));
+        // A replica that is being rebuilt has lost the data for which it counted. An abandoned
+        // replica that returns may have kept an assignment for which it never counted.
+        let status = self.local_status();
+        let counts = status.rebuilt.has(partition) && status.tenures.joining(partition).is_none();
+        let local = counts.then_some(me);
         let (mut merged, mut sources) = (BTreeSet::new(), Vec::new());
         sources.extend(before.iter().map(|assignment| assignment.node).filter(|node| *node != me));
         // Try nodes that appear to be down last, because their requests are slow to fail.
