@@ -75,6 +75,8 @@ impl Pair {
             .unwrap();
         } else {
             send(&west, S3Request::bucket(Method::PUT)).await;
+            let registry = east.cluster.node(east.cluster.members()[0]).unwrap().registry().clone();
+            assert!(registry.await_sloppy_values(&registry.bucket(BUCKET).unwrap()).await);
         }
         deployment.time.sleep(Duration::from_secs(8)).await;
         Self { deployment, east, west }

@@ -1,5 +1,4 @@
-//! In-memory view of the buckets and credentials on this node. It is updated with every committed
-//! change to their tables.
+//! In-memory view of the buckets and credentials on this node, updated with every committed change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

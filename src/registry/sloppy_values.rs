@@ -99,7 +99,11 @@ impl Registry {
         true
     }
 
-    async fn mark_sloppy_values(&self, name: &BucketName, id: BucketId) -> Result<(), RegistryError> {
+    async fn mark_sloppy_values(
+        &self,
+        name: &BucketName,
+        id: BucketId,
+    ) -> Result<(), RegistryError> {
         // Every write starts an attempt, so the attempts must not queue.
         if self.is_changing(TableId::Buckets, name.as_str()) {
             return Ok(());
@@ -114,7 +118,10 @@ impl Registry {
     }
 
     /// Fails if a member may hold an acknowledged value of a bucket.
-    pub(super) async fn require_no_sloppy_values(&self, row: &BucketRow) -> Result<(), RegistryError> {
+    pub(super) async fn require_no_sloppy_values(
+        &self,
+        row: &BucketRow,
+    ) -> Result<(), RegistryError> {
         let bucket = &row.record();
         if row.has_sloppy_values == Some(false)
             || bucket.settings.kv == KvMode::Strong

@@ -168,6 +168,7 @@ fn objects_are_purged_while_all_fallback_nodes_are_down() {
 #[test]
 fn hinted_values_on_a_returning_node_are_neither_lost_nor_resurrected() {
     with_members(5, Level::Strong, |harness| async move {
+        assert!(harness.node(5).registry().await_sloppy_values(&harness.bucket).await);
         harness.cut_off(&[5]).await;
         harness.put_value(5, "kept").await;
         let written = harness.put_value(5, "deleted").await;

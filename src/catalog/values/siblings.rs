@@ -281,7 +281,8 @@ impl KvStore<'_> {
             }
             let record = encode_format(&request)?.into();
             let mut level = self.level_for_targets((bucket, key), write_level(bucket, level));
-            if level.is_sloppy()
+            // A write at any level marks the bucket, so that a later outage finds the mark in place.
+            if !bucket.settings.has_site_copies()
                 && !self.registry.admit_sloppy_values(bucket)
                 && !Box::pin(self.registry.await_sloppy_values(bucket)).await
             {

@@ -340,6 +340,8 @@ fn backup_without_deletions_adds_up_a_counter_that_two_sites_created() {
 fn write_of_an_isolated_node_is_sent_after_a_later_delivery() {
     with_buckets_in_mode(KvMode::Siblings, 11, 2, |sites| async move {
         sites.subscribe(0, vec![1], backup_rules(ReplicationRule::default())).await;
+        let node = sites.cluster().node(id(2)).unwrap();
+        assert!(node.registry().await_sloppy_values(&sites.bucket(0)).await);
         super::expiry::isolate(&sites, 2);
         entry(&sites, 0).via(2, Level::Eventual).increment(10).await;
         entry(&sites, 0).increment(1).await;
