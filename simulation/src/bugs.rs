@@ -738,6 +738,11 @@ pub const NAMED: &[Bug] = &[
         "I2: a deletion cannot see an acknowledged value",
     ),
     test(
+        ("joiner-is-own-source", "A replica that never caught up counts itself as a source."),
+        ("strong", "outages::replica_whose_join_was_passed_over_needs_two_sources"),
+        "I6: a replica counts without a decided value",
+    ),
+    test(
         ("deletion-ignores-hinted-values", "A bucket deletion asks only the replicas."),
         ("strong", "outages::bucket_is_not_deleted_while_only_fallback_nodes_hold_a_value"),
         "I2: a bucket is deleted with an acknowledged value",

@@ -366,6 +366,33 @@ fn value_on_a_reachable_fallback_node_prevents_the_deletion_until_it_is_deleted(
     });
 }
 
+#[test]
+fn replica_whose_join_was_passed_over_needs_two_sources() {
+    with_members(5, Level::Strong, |harness| async move {
+        harness.take_down(&[2, 3]).await;
+        install(&harness.cluster, &[1, 4, 5], replace_third_replica);
+        install(&harness.cluster, &[1, 4, 5], |draft, epoch| {
+            draft.lists[0].swap(1, 4);
+            let next = draft.course.shifts.get_mut(&PARTITION).unwrap();
+            next.before[2] = LayoutAssignment { node: id(4), since: next.epoch };
+            next.tenures.push(LayoutAssignment { node: id(5), since: epoch });
+            next.epoch = epoch;
+        });
+        let is_joining = || {
+            harness.node(4).coordinator.replica().standings().tenures.joining(PARTITION).is_some()
+        };
+
+        harness.sleep(DETECTION).await;
+
+        assert!(is_joining(), "I6: node 4 counts without the values of nodes 2 and 3");
+        harness.start(2).await;
+        harness.sleep(DETECTION).await;
+        assert!(
+            harness.node(5).coordinator.replica().standings().tenures.joining(PARTITION).is_none()
+        );
+    });
+}
+
 /// Asserts that a change was rejected without effect for lack of replicas.
 fn assert_lacks_replicas<T: std::fmt::Debug>(result: Result<T, RegistryError>) {
     let Err(RegistryError::Unavailable { outcome: Outcome::None, reason }) = result else {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use crate::tables::replica::error::ReplicationError;
 use crate::tables::replica::message::QuorumStatus;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::env::{log, probe};
 use quorate_base::reconfiguration::{ReplicaAssignment, ReplicaAssignments, has_merged_enough};
 use quorate_base::ring::{Layout, LayoutAssignment, Partition};
@@ -43,8 +44,9 @@ impl Repair {
         // A replica that is being rebuilt has lost the data for which it counted. An abandoned
         // replica that returns may have kept an assignment for which it never counted.
         let status = self.local_status();
-        let counts = status.rebuilt.has(partition) && status.tenures.joining(partition).is_none();
-        let local = counts.then_some(me);
+        let is_joining =
+            status.tenures.joining(partition).is_some() && !has_bug("joiner-is-own-source");
+        let local = (status.rebuilt.has(partition) && !is_joining).then_some(me);
         let (mut merged, mut sources) = (BTreeSet::new(), Vec::new());
         sources.extend(before.iter().map(|assignment| assignment.node).filter(|node| *node != me));
         // Try nodes that appear to be down last, because their requests are slow to fail.
