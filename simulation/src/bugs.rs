@@ -50,6 +50,12 @@ const fn sites((name, about): Pair, first: u64, symptom: &'static str) -> Bug {
     Bug { name, about, detector: Detector::Seeds(seeds), seconds: 2, symptom }
 }
 
+/// Works like [`sites`] for a bug that needs the additional round, which follows two regular ones.
+const fn final_round((name, about): Pair, first: u64, symptom: &'static str) -> Bug {
+    let seeds = SeedRange { scenario: "sites", first, last: first + 200, seconds: 40 };
+    Bug { name, about, detector: Detector::Seeds(seeds), seconds: 4, symptom }
+}
+
 /// The bugs that the code tests for with `has_bug`.
 pub const NAMED: &[Bug] = &[
     test(
@@ -386,13 +392,20 @@ pub const NAMED: &[Bug] = &[
         ("strong", "registry::restarted_node_is_not_ready_before_it_knows_of_a_revocation"),
         "the revoked key works",
     ),
-    test(
+    final_round(
         ("promotion-without-catch-up", "A forced promotion ignores the other sites."),
-        (
-            "strong",
-            "site_registry::control_plane::authority::stale_site_catches_up_before_it_takes_over",
-        ),
-        "a stale entry wins",
+        18,
+        "I4: an acknowledged command was undone",
+    ),
+    final_round(
+        ("noncurrent-not-healed", "The search for lost data skips noncurrent versions."),
+        12,
+        "I18: a site is not healed",
+    ),
+    sites(
+        ("withdrawal-not-restored", "A restore makes an undone overwrite current again."),
+        19,
+        "I2: a key is restored with other data",
     ),
     test(
         ("local-change-renews-entry", "A fence makes a stale entry look new."),

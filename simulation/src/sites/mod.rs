@@ -232,13 +232,14 @@ impl Deployment {
     }
 
     /// Makes the first `count` clusters sites, with the first one as the principal, and creates
-    /// [`ACCESS_KEY`] in all clusters.
+    /// [`ACCESS_KEY`] in all running clusters.
     ///
     /// # Errors
     /// Returns an error if a cluster cannot join.
     pub async fn join(&self, count: usize) -> anyhow::Result<()> {
         let principal = &self.clusters[0];
-        for site in self.clusters[count..].iter().chain([principal]) {
+        let others = self.clusters[count..].iter().filter(|site| site.node().is_ok());
+        for site in others.chain([principal]) {
             site.create_key(ACCESS_KEY).await?;
         }
         for site in &self.clusters[1..count] {

@@ -17,6 +17,7 @@ use crate::rows::{ObjectRow, VersionId, VersionName, VersionRow, VersionState, W
 use crate::service::Catalog;
 use crate::versions::{VersionUpdate, version_row};
 use quorate_base::causality::HybridTime;
+use quorate_base::env::mutation::has_bug;
 use quorate_base::types::Key;
 use quorate_cluster::membership::facts::VERIFIED_COPY_REVISION;
 use quorate_cluster::tables::ReadDetail;
@@ -49,7 +50,7 @@ impl VersionRows {
     pub(super) fn withdrawal_for(&self, purpose: Purpose) -> Option<Withdrawal> {
         match purpose {
             Purpose::Site => self.row.as_ref()?.withdrawal(),
-            _ => self.noncurrent_withdrawal(),
+            _ => self.noncurrent_withdrawal().filter(|_| !has_bug("withdrawal-not-restored")),
         }
     }
 }

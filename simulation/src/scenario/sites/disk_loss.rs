@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use http::Method;
 use serde_json::json;
 
@@ -15,12 +15,14 @@ use super::operator::{Incident, placement_at};
 use super::{BUCKET, Run};
 use crate::entropy::Seed;
 use crate::faults::{Fault, FaultTarget, Kind, pick};
+use crate::scenario::health::is_not_critical;
 use crate::sites::Site;
 
 /// The time within which connected clusters must have restored the bytes.
 const HEALING_TIMEOUT: Duration = Duration::from_secs(240);
 /// The time that the operator gives a repair before the next check.
 const REPAIR_PAUSE: Duration = Duration::from_secs(3);
+const RELEASE: &str = "<LegalHold><Status>OFF</Status></LegalHold>";
 
 impl Run {
     fn damaged_cluster(&self) -> Option<&Site> {
@@ -124,15 +126,36 @@ impl Run {
             }
             self.note(&format!("the version {id} of {key:?} is deleted from the backup"));
             self.ledger.borrow_mut().forfeited_keys.insert(key.as_str().to_owned());
-            let delete = S3Request::new(Method::DELETE, key.as_str());
-            backup.client(0).s3_ok(BUCKET, delete.query("versionId", &id.to_string())).await?;
+            let request = |method: Method| {
+                S3Request::new(method, key.as_str()).query("versionId", &id.to_string())
+            };
+            // A deletion at the source takes an undelivered release with it.
+            if listed.head.lock.hold.is_some() {
+                let release = request(Method::PUT).query("legal-hold", "").bytes(RELEASE);
+                backup.client(0).s3_ok(BUCKET, release).await?;
+            }
+            backup.client(0).s3_ok(BUCKET, request(Method::DELETE)).await?;
         }
         Ok(())
     }
 
-    /// Returns whether `site` may have lost objects of an import or a gray round, which have no copy.
-    pub(super) fn may_have_lost_objects(&self, site: &Site) -> bool {
-        self.ledger.borrow().damaged_cluster == Some(site.name)
-            && (self.features.has(Feature::Import) || site.cluster.members().len() > 1)
+    /// Judges the health of a site. Imports, access logs and gray rounds use buckets without a copy,
+    /// so a damaged site that has them needs to report only the clients' bucket as intact.
+    pub(super) async fn check_health(&self, site: &Site) -> anyhow::Result<()> {
+        let has_sole_copies = self.features.has(Feature::Import)
+            || self.commands.has_changed("logging")
+            || site.cluster.members().len() > 1;
+        let is_damaged = self.ledger.borrow().damaged_cluster == Some(site.name);
+        if !(is_damaged && has_sole_copies) {
+            return Box::pin(is_not_critical(&site.cluster)).await;
+        }
+        let is_intact = async || {
+            let node = site.node()?;
+            let bucket = node.registry().bucket(BUCKET).context("the bucket is missing")?;
+            let count = node.catalog.damaged_versions(bucket.id);
+            ensure!(count == 0, "I11: every version is readable, but {count} count as lost");
+            Ok(())
+        };
+        self.deployment.eventually(HEALING_TIMEOUT, is_intact).await
     }
 }

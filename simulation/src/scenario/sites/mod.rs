@@ -10,6 +10,7 @@
 mod audit;
 mod claims;
 mod commands;
+mod diagnosis;
 mod disk_loss;
 mod entries;
 mod features;
@@ -37,7 +38,7 @@ use futures_util::future::{LocalBoxFuture, join, join_all};
 
 use quorate_node::config::Config;
 
-use super::{Plan, Report, RunOptions, health, phases};
+use super::{Plan, Report, RunOptions, phases};
 use crate::cluster::ClusterOptions;
 use crate::coverage::Counts;
 use crate::entropy::{Seed, fnv1a};
@@ -79,6 +80,7 @@ pub fn run(seed: Seed, plan: &Plan, options: RunOptions) -> anyhow::Result<Repor
         let run = Run::start(seed, plan).await?;
         let rounds = script::rounds(seed, plan, options.span);
         run.judge(Box::pin(run.play(seed, rounds)).await);
+        run.diagnose().await;
         Ok(run.finish(seed, options.text))
     }))?
 }
@@ -169,13 +171,13 @@ impl Run {
                 Round::Incident(Incident::Restore) => {
                     Box::pin(self.play_restore(round, seed)).await?
                 }
-                Round::Incident(Incident::Removal) => Box::pin(self.play_removal()).await?,
+                Round::Incident(Incident::Removal) => Box::pin(self.play_removal(seed)).await?,
                 Round::Incident(incident) => {
                     Box::pin(self.play_round(round, incident, seed)).await?
                 }
             }
-            for site in self.sites().iter().filter(|site| !self.may_have_lost_objects(site)) {
-                Box::pin(health::is_not_critical(&site.cluster)).await?;
+            for site in &self.sites() {
+                Box::pin(self.check_health(site)).await.context(site.name)?;
             }
             if !self.violations.borrow().is_empty() {
                 return Ok(());
@@ -217,7 +219,9 @@ impl Run {
         let imports =
             round == 0 && incident != Incident::Loss && self.features.has(Feature::Import);
         tasks.extend(imports.then(|| self.import_during_round(first, seed).boxed_local()));
-        for member in (0..u64::from(plan.nodes)).filter(|_| plan.nodes > 1) {
+        self.renewed_sets.borrow_mut().clear();
+        for member in (0..u64::from(plan.nodes)).filter(|_| plan.nodes > 1 && !incident.is_final())
+        {
             tasks.push(self.renew_sets(first, seed.of("sets").with(member)).boxed_local());
             tasks.push(self.read_sets(first, member).boxed_local());
             tasks.push(self.await_changes(first, seed.of("waits").with(member)).boxed_local());
@@ -299,6 +303,7 @@ impl Run {
         if let Some(first) = violations.first_mut() {
             *first += &format!(" with {:?} and {:?}", self.features, self.commands.selected);
         }
+        let has_log = text == TextLog::On || !violations.is_empty();
         Report {
             seed,
             trace: cluster.world().trace().summary(),
@@ -306,7 +311,7 @@ impl Run {
             passed: cluster.coverage().passed(),
             died: cluster.coverage().died(),
             violations,
-            lines: if text == TextLog::On { self.lines.take() } else { Vec::new() },
+            lines: if has_log { self.lines.take() } else { Vec::new() },
         }
     }
 
@@ -363,6 +368,7 @@ impl Run {
     /// Records the error of a check as a violation.
     fn judge(&self, check: anyhow::Result<()>) {
         let Err(error) = check else { return };
+        self.note(&format!("a check fails: {error}"));
         let round = self.round.get().map(|round| format!(" in {round:?}")).unwrap_or_default();
         self.violations.borrow_mut().push(format!("{error:#} (at {:?}{round})", self.now()));
     }

@@ -113,8 +113,7 @@ impl KeyModel<'_> {
         };
         ensure!(stored.data == Some(put.id), "I5: {stored:?} lacks the data of {put:?}");
         let locks = [self.changes(put, Action::Hold), self.changes(put, Action::Retain)].concat();
-        // A deletion is also acknowledged if the version has not reached the serving site.
-        for deletion in deletions.iter().filter(|it| it.is_acknowledged() && it.site == put.site) {
+        for deletion in deletions.iter().filter(|it| it.is_acknowledged()) {
             let is_void = locks.iter().any(|it| it.site != deletion.site || !it.is_acknowledged());
             ensure!(is_void, "I4: a version exists despite {deletion:?}");
         }

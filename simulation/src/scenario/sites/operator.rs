@@ -132,7 +132,10 @@ impl Run {
                 Incident::OneWayCut => {
                     sites.iter().for_each(|it| self.deployment.internet.cut(it.name, victim.name))
                 }
-                Incident::Partition => self.isolate(victim),
+                Incident::Partition => {
+                    self.isolate(victim);
+                    Box::pin(self.delete_audited_conflicts(other, seed)).await;
+                }
                 Incident::Failover | Incident::Loss => {
                     Box::pin(self.split_brain(home, other, seed)).await
                 }
@@ -163,6 +166,14 @@ impl Run {
             self.reconnect();
             self.pause(seed.of("healed"), 1_000..4_000).await;
         }
+    }
+
+    /// Deletes the conflicts of earlier rounds. The current round must not cause any.
+    async fn delete_audited_conflicts(&self, at: &Site, seed: Seed) {
+        if self.ledger.borrow().saved.is_empty() {
+            return;
+        }
+        drop(self.call((at, seed.0), "DELETE_CONFLICTS -").await);
     }
 
     pub(super) fn disturb_targets(&self, seed: Seed) {
@@ -203,12 +214,17 @@ impl Run {
         }
     }
 
-    pub(super) fn isolate(&self, site: &Site) {
+    pub(super) fn cut_off(&self, site: &Site) {
         self.note(&format!("{} is isolated", site.name));
         for other in self.sites() {
             self.deployment.internet.cut(site.name, other.name);
             self.deployment.internet.cut(other.name, site.name);
         }
+    }
+
+    /// Works like [`Run::cut_off`], and tells the model that no other site can relay a message.
+    pub(super) fn isolate(&self, site: &Site) {
+        self.cut_off(site);
         self.ledger
             .borrow_mut()
             .isolations

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use futures_util::future::join;
 use http::Method;
 use serde_json::json;
 
@@ -37,6 +38,23 @@ impl Run {
         self.check_surviving_settings(&others).await
     }
 
+    /// Repeats a request until it succeeds, sometimes while `victim` is cut off for a few seconds.
+    async fn demand_despite_partition(
+        &self,
+        (at, request): (&Site, &str),
+        victim: &Site,
+        seed: Seed,
+    ) -> anyhow::Result<()> {
+        let partition = async {
+            if seed.of("partition").happens(500) {
+                self.cut_off(victim);
+                self.pause(seed.of("partition"), 2_000..7_000).await;
+                self.reconnect();
+            }
+        };
+        join(partition, Box::pin(self.demand(at, request))).await.1.map(drop)
+    }
+
     /// Adds an empty cluster at any site, and gives it copies.
     pub(super) async fn add_site(&self, seed: Seed) -> anyhow::Result<()> {
         let (sites, new) = (self.sites(), self.added_site());
@@ -45,7 +63,9 @@ impl Run {
         let invitation = self.demand(new, "INVITE_SITE -").await?["invitation"].clone();
         let request =
             json!({"site": new.address(), "local": at.address(), "invitation": invitation});
-        self.demand(at, &format!("ADD_SITE - {request}")).await?;
+        let request = format!("ADD_SITE - {request}");
+        let victim: &Site = pick(seed.of("victim"), &Vec::from_iter(&sites));
+        self.demand_despite_partition((at, request.as_str()), victim, seed).await?;
         self.ledger.borrow_mut().has_added_site = true;
         self.count("added sites");
         self.deployment.eventually(SETTLE_TIMEOUT, async || self.place_copies().await).await
@@ -53,7 +73,7 @@ impl Run {
 
     /// Removes the last site while it runs, and then empties its bucket. That must affect neither
     /// the other sites nor their targets.
-    pub(super) async fn play_removal(&self) -> anyhow::Result<()> {
+    pub(super) async fn play_removal(&self, seed: Seed) -> anyhow::Result<()> {
         let sites = self.sites();
         let (first, removed) = (&sites[0], &sites[sites.len() - 1]);
         self.demand(first, "DELETE_CONFLICTS -").await?;
@@ -68,7 +88,8 @@ impl Run {
             };
             self.demand(first, &request).await?;
         }
-        self.demand(first, &format!("REMOVE_SITE {}?force=true", removed.name)).await?;
+        let request = format!("REMOVE_SITE {}?force=true", removed.name);
+        self.demand_despite_partition((first, request.as_str()), removed, seed).await?;
         let has_left = async || {
             ensure!(removed.node()?.sites().list().is_none(), "I8: the removed site stays a site");
             Ok(())

@@ -66,7 +66,6 @@ impl Run {
             let set = String::from_utf8_lossy(&response.body);
             ensure!(set.contains(r#"["milk","tea"]"#), "I13: the renewed set {path} is {set}");
         }
-        self.renewed_sets.borrow_mut().clear();
         Ok(())
     }
 

@@ -147,6 +147,7 @@ impl Assignment<'_> {
         // Even a refusal can follow a first attempt whose response was lost between the sites.
         if response.status.is_success() {
             change.evidence = self.gather_evidence(&subject.1, &change.effect).await;
+            run.note(&format!("{change:?}"));
             if let Some(last) = settings.borrow_mut().entry(subject).or_default().0.last_mut() {
                 *last = change;
             }

@@ -25,6 +25,7 @@ use settings::{Setting, Takeovers};
 use table::{Flag, Procedure};
 
 pub use rehearsal::rehearse;
+pub(super) use requests::observe;
 
 /// The share of the procedures that a run uses, per 1,000.
 const PROCEDURE_PERMILLE: u16 = 170;
@@ -171,7 +172,7 @@ impl Run {
             let check = async || {
                 let mut results = Vec::new();
                 for site in sites {
-                    results.push((site.name, requests::observe(site, member, probe).await?));
+                    results.push((site.name, observe(site, member, probe).await?));
                 }
                 setting.check(&results, &commands.takeovers.borrow())
             };

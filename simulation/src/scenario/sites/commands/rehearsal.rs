@@ -27,6 +27,7 @@ pub fn rehearse() -> anyhow::Result<BTreeSet<String>> {
     simulate(Box::pin(async {
         let run = Run::start(seed, &generate_plan(seed, span)).await?;
         run.judge(Box::pin(run.rehearse_all(seed)).await);
+        run.diagnose().await;
         let issued = run.commands.issued.take();
         let report = run.finish(seed, TextLog::On);
         let is_clean = report.violations.is_empty();
@@ -45,7 +46,7 @@ impl Run {
         }
         Box::pin(self.add_site(seed)).await?;
         self.settle().await?;
-        Box::pin(self.play_removal()).await?;
+        Box::pin(self.play_removal(seed)).await?;
         Box::pin(self.restore_backup(seed)).await
     }
 

@@ -36,7 +36,11 @@ async fn send(client: Client, request: &str) -> anyhow::Result<HttpResponse> {
 }
 
 /// Returns the result of a probe at one member.
-pub(super) async fn observe(site: &Site, member: u64, probe: &str) -> anyhow::Result<String> {
+pub(in crate::scenario::sites) async fn observe(
+    site: &Site,
+    member: u64,
+    probe: &str,
+) -> anyhow::Result<String> {
     if let Some(bucket) = probe.strip_prefix("RECORD ") {
         let node = site.cluster.node(site.member(member)).context("the node is down")?;
         let record = node.registry().bucket(bucket).context("the bucket is missing")?;
