@@ -1,11 +1,12 @@
 """The backup and the restore of a key whose newest versions were deleted."""
 
+import subprocess
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
-from cluster import until
+from cluster import BINARY, clean_environment, until
 from replicas import ENABLED, PATIENCE_SECONDS, add_target, catch_up, new_bucket, replicate, rule, verify
 
 
@@ -33,6 +34,15 @@ def test_a_restore_returns_the_version_that_was_current_at_the_source(new_cluste
         listed = [(it["VersionId"], it["IsLatest"]) for page in pages for it in page["Versions"]]
         assert listed == [(worse, False), (bad, False), (good, True)]
     assert verify(node, backup) == (0, {})
+
+    # The deletions may have been malicious instead.
+    access, secret = cluster.key
+    variables = clean_environment(
+        AWS_ACCESS_KEY_ID=access, AWS_SECRET_ACCESS_KEY=secret, AWS_ENDPOINT_URL=node.endpoint
+    )
+    written = s3.head_object(Bucket=restored, Key="k", VersionId=worse)["LastModified"].timestamp()
+    subprocess.run([BINARY, "bucket", "restore", restored, "--to", f"@{written:.0f}"], env=variables, check=True)
+    assert s3.get_object(Bucket=restored, Key="k")["Body"].read() == b"2"
 
 
 @pytest.mark.lengthy
