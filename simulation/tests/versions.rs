@@ -672,3 +672,32 @@ fn undecided_write_from_before_versioning_does_not_replace_the_null_version() {
         assert_eq!(sizes, [Some(100); 3], "the null version was replaced in {names:?}");
     });
 }
+
+#[test]
+fn objects_from_before_versioning_are_read_and_listed_when_all_disks_are_full() {
+    with_versions(30, |harness| async move {
+        let catalog = harness.node(0).catalog.clone();
+        let (name, owner) = ("young".parse().unwrap(), OwnerId("o".to_owned()));
+        let request = CreateBucket::new(name, owner, Level::Strong);
+        let before = catalog.registry().create_bucket(request).await.unwrap();
+        harness.sleep(Duration::from_secs(3)).await;
+        for (name, size) in [("read", 100), ("listed", 100), ("ballast", 60_000)] {
+            let mut body = ReadyBody::new(vec![7; size]);
+            let (object, always) = (NewObject::default(), WriteCondition::Always);
+            Box::pin(catalog.put_object(&before, key(name), object, always, &mut body))
+                .await
+                .unwrap();
+        }
+        let bucket = catalog.registry().set_versioning(&before, Versioning::Enabled).await.unwrap();
+        let harness = TestCluster { cluster: Arc::clone(&harness.cluster), bucket };
+        harness.sleep(Duration::from_secs(5)).await;
+        (0..3).for_each(|number| harness.cluster.leave_reserve(TestCluster::id(number)));
+        harness.sleep(Duration::from_secs(15)).await;
+
+        let rejected = harness.put(0, "new", 100).await;
+
+        assert!(matches!(rejected, Err(CatalogError::Full { .. })), "{rejected:?}");
+        assert_eq!(harness.size(1, "read", None).await, Some(100));
+        assert_eq!(harness.versions(2).await.len(), 3);
+    });
+}

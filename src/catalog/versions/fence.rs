@@ -3,6 +3,9 @@
 //! A minority of the replicas may hold such a write, which would replace the version. A round in the
 //! current epoch decides it before any read or listing shows the version. If the write takes effect,
 //! clients therefore see it as having preceded the versioning.
+//!
+//! Full disks and read-only copies accept the round. If it fails anyway, for example on a node with an
+//! unknown time, the read succeeds without it and the next read tries again.
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -48,7 +51,7 @@ impl Catalog {
             Err(ReplicationError::Overtaken | ReplicationError::StaleBucket) => {}
             outcome => return Ok(outcome.map(drop)?),
         }
-        // A read must not fail because of a race. This round cannot lose one, but waits for slow replicas.
+        // This round survives races, but waits for slow replicas.
         let tombstone = encode_format(&ObjectRow::tombstone(bucket.id, bucket.epoch))?;
         Ok(self.coordinator.rewrite_latest(row, usize::from(bucket.n), tombstone.into()).await?)
     }
@@ -73,8 +76,8 @@ impl Catalog {
         }
         for group in rows.chunks(CONCURRENT_FENCES) {
             let rounds: Vec<_> = group.iter().map(|row| self.fence_record(bucket, row)).collect();
-            for result in join_all(rounds).await {
-                result?;
+            if join_all(rounds).await.iter().any(Result::is_err) {
+                return Ok(false);
             }
         }
         Ok(!rows.is_empty())

@@ -107,8 +107,9 @@ impl Catalog {
             }
             let current = read.row.ok_or_else(not_found)?;
             let version_state = VersionState::of(&current).ok_or_else(not_found)?;
-            if self.needs_fence(bucket, &current) {
-                boxed_future(|| self.fence_record(bucket, &row)).await?;
+            if self.needs_fence(bucket, &current)
+                && boxed_future(|| self.fence_record(bucket, &row)).await.is_ok()
+            {
                 continue;
             }
             let name = requested.map_or(Some(version_state.name), |id| version_state.resolve(id));
