@@ -62,7 +62,7 @@ impl Catalog {
         bucket: &BucketRecord,
         entries: &[ScanEntry],
     ) -> Result<bool, CatalogError> {
-        if !bucket.is_versioned() {
+        if !bucket.is_versioned() || self.registry.versioned_since(bucket) == 0 {
             return Ok(false);
         }
         let mut rows = Vec::new();
