@@ -220,14 +220,18 @@ impl Pair {
     }
 }
 
-/// Flips a bit in the first version that was written, which no node notices before it reads it.
+/// Corrupts the first version that was written, which no node notices before it reads it. A repeated
+/// delivery can leave an unreferenced duplicate, so every occurrence is corrupted.
 fn rot(site: &Site) {
+    let mut is_stored = false;
     for (disk, name) in site.cluster.segment_files(site.cluster.members()[0]) {
-        if let Some(position) = disk.bytes(&name).windows(8).position(|it| it == b"<00><00>") {
-            return disk.flip_bit(&name, position, 0);
+        let bytes = disk.bytes(&name);
+        for position in (0..bytes.len()).filter(|it| bytes[*it..].starts_with(b"<00><00>")) {
+            disk.flip_bit(&name, position, 0);
+            is_stored = true;
         }
     }
-    panic!("{} does not store the version", site.name);
+    assert!(is_stored, "{} does not store the version", site.name);
 }
 
 /// Flips a bit in every row that embeds the first version, and restarts the site.
@@ -532,6 +536,7 @@ fn client_cannot_change_a_locked_version_by_healing_it() {
         let scope = DigestScope { prefix: String::new(), rules: None };
         let query = DataQuery { scope, depth: CheckDepth::Bytes, cursor: <_>::default() };
         let page = Box::pin(node.catalog.find_damaged_bodies(&bucket, &query)).await?;
+        assert_eq!(page.damaged.len(), 1, "{page:?}");
         let (body, key) = (&page.damaged[0], Some(page.damaged[0].key.clone()));
         let sender = ReplicaSender::Bucket(ReplicaRights { key, ..<_>::default() });
         let receiver = node.catalog.replica_receiver(&bucket, &sender)?;

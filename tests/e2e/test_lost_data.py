@@ -10,7 +10,7 @@ import pytest
 
 from cluster import Cluster, Node
 from replicas import MIB, add_target, await_state, catch_up, new_bucket, put_parts, replicate, rule, verify
-from site_pair import SitePair, eventually, placement, read
+from site_pair import SitePair, eventually, placement, read, report
 from test_disks import folders, restart
 
 NewCluster = Callable[..., Cluster]
@@ -49,7 +49,7 @@ def test_a_move_to_a_site_that_lost_one_of_two_disks_keeps_every_locked_object(s
     disks[0].mkdir()
     sites.west.start("ready")
     eventually(lambda: placement(sites.east, bucket)["copies"][0]["condition"] == "damaged", "east reports the loss")
-    lost = json.loads(sites.west.cli("object", "list", "--lost", "-o", "json", check=False).stdout)["objects"]
+    lost = report(sites.west, "object", "list", "--unreadable")["objects"]
     assert 0 < len(lost) < len(bodies)
     found = sites.east.cli("site", "verify", check=False)
 
@@ -60,6 +60,7 @@ def test_a_move_to_a_site_that_lost_one_of_two_disks_keeps_every_locked_object(s
     assert s3.list_object_versions(Bucket=bucket)["Versions"] == versions
     assert s3.head_object(Bucket=bucket, Key="k0")["ObjectLockRetainUntilDate"] == RETAINED_UNTIL
     assert (found.returncode, found.stdout.count("at the copy")) == (3, len(lost)), found
+    eventually(lambda: "CRITICAL" not in sites.west.cli("status", check=False).stdout, "west counts no lost object")
 
 
 def test_site_verify_fails_for_a_copy_that_it_cannot_compare(sites: SitePair) -> None:
@@ -104,3 +105,24 @@ def test_a_backup_and_its_source_heal_large_objects(new_cluster: NewCluster) -> 
     assert "Healed: 2 versions" in source.cli("replication", "verify", bucket, "--repair", "--deep").stdout
     assert [key for key, body in bodies.items() if read(source.s3(), bucket, key) != body] == []
     assert "Uploads" not in source.s3().list_multipart_uploads(Bucket=bucket)
+
+
+@pytest.mark.lengthy
+def test_a_deep_verification_finds_and_heals_corruption_in_a_backup(new_cluster: NewCluster) -> None:
+    source, backup = (new_cluster(1).nodes[0] for _ in range(2))
+    bucket, replica = (new_bucket(it.s3(), ObjectLockEnabledForBucket=True) for it in (source, backup))
+    replicate(source.s3(), bucket, rule(add_target(source, backup.endpoint, replica, backup.cluster.key)))
+    # The last object is corrupt only after the first read of a verification, which covers 8 MiB.
+    bodies = {f"k{size}": secrets.token_bytes(size) for size in (20_000, 9 * MIB)}
+    for key, body in bodies.items():
+        source.s3().put_object(Bucket=bucket, Key=key, Body=body, **LOCK)
+    catch_up(source, bucket)
+    for path in backup.data_dir.rglob("*.seg"):
+        with path.open("r+b") as file:
+            stored = file.read()
+            for tail in (body[-32:] for body in bodies.values() if body[-32:] in stored):
+                file.seek(stored.rindex(tail))
+                file.write(bytes(32))
+
+    assert "Healed: 2 versions" in source.cli("replication", "verify", bucket, "--repair", "--deep").stdout
+    assert [key for key, body in bodies.items() if read(backup.s3(), replica, key) != body] == []
