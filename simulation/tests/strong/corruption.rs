@@ -181,6 +181,8 @@ fn versions_without_an_intact_copy_are_lost_and_the_current_one_can_be_deleted()
         harness.cluster.put_back(id(1), rows);
         harness.start(1).await;
         assert_eq!(lost_objects(&harness).await, 2);
+        // The status request has found the missing bytes, and their repair must fail first.
+        harness.sleep(15).await;
 
         let (catalog, name) = (harness.node(1).catalog.clone(), key("other"));
         let version = catalog.head_object(&harness.bucket, &name, None).await.unwrap().0.version;
