@@ -3,7 +3,7 @@
 use clap::Subcommand;
 
 use quorate_admin::admin_api::{
-    BucketDetails, BucketInfo, BucketOverview, BucketReport, BucketSummary, CreateBucketRequest,
+    BucketCreation, BucketDetails, BucketInfo, BucketOverview, BucketReport, BucketSummary,
     OPERATOR_OWNER_ID, OwnerReport, SetBucketRequest, SetOwnerRequest, endpoints,
 };
 use quorate_base::types::{ByteCount, counted};
@@ -36,9 +36,10 @@ pub(super) enum BucketCommand {
         /// Access key ID of the credential whose account will own the bucket [default: no owner]
         #[arg(long, value_name = "KEYID")]
         owner: Option<String>,
-        /// How the key-value API handles concurrent writes to a key; cannot be changed later
-        #[arg(long, value_enum, default_value = "siblings")]
-        kv: KvModeArg,
+        /// How the key-value API handles concurrent writes to a key; cannot be changed later.
+        /// Without this flag, the mode is siblings, but the first entry may need a majority
+        #[arg(long, value_enum)]
+        kv: Option<KvModeArg>,
     },
     /// List all buckets
     List,
@@ -166,7 +167,7 @@ pub(super) async fn run(
 ) -> anyhow::Result<Report> {
     match command {
         BucketCommand::Create { name, level, n, owner, kv } => {
-            let request = CreateBucketRequest { name, level, n, owner, kv: kv.into() };
+            let request = BucketCreation { name, level, n, owner, kv: kv.map(KvMode::from) };
             let bucket = admin.call(endpoints::CREATE_BUCKET, [], &request).await?;
             Report::formatted(output, &bucket, |it| render_bucket(it, &RateLimits::default()))
         }

@@ -437,6 +437,13 @@ def test_eventual_requests_go_on_with_two_of_three_nodes_gone(new_cluster):
     kv = Kv(first)
     kv.put("kv-bucket", "k", b"before", level="all")
     context = kv.get("kv-bucket", "k").context
+    assert kv.ask("PUT", "by-api", kv="siblings").status == 201
+    first.cli("bucket", "create", "by-cli", "--kv", "siblings", "--owner", cluster.key[0])
+    s3 = first.s3()
+    s3.meta.events.register(
+        "before-sign.s3.CreateBucket", lambda request, **_: request.headers.add_header("x-quorate-kv", "siblings")
+    )
+    s3.create_bucket(Bucket="by-header")
     second.kill()
     third.kill()
 
@@ -447,6 +454,8 @@ def test_eventual_requests_go_on_with_two_of_three_nodes_gone(new_cluster):
         return written[-1].status == 204
 
     until(attempt, 20, lambda: f"{written[-1]}")
+    for unused in ("by-api", "by-cli", "by-header"):
+        assert kv.put(unused, "k", b"first", level="eventual").status == 204, unused
     strict = kv.put("kv-bucket", "k", b"strict", context, level="strict")
 
     assert code(strict) == (503, "unavailable")

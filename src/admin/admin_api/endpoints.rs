@@ -23,7 +23,7 @@ use quorate_sync::sites::{
 use quorate_topology::{HealingReport, LayoutInfo, PlanReport, StageRequest, Transfers};
 
 use super::api::{
-    BucketInfo, BytesReport, CreateBucketRequest, CreateKeyRequest, GrantRequest, HistoryQuery,
+    BucketCreation, BucketInfo, BytesReport, CreateKeyRequest, GrantRequest, HistoryQuery,
     HistoryReport, InitReport, InitRequest, KeyCreated, LocateQuery, SetBucketRequest,
     SetKeyRequest,
 };
@@ -248,7 +248,7 @@ endpoints! {
         /// List all buckets.
         LIST_BUCKETS: GET "/v1/buckets", () => OK Vec<BucketSummary>;
         /// Create a bucket.
-        CREATE_BUCKET: POST "/v1/buckets", Body<CreateBucketRequest> => CREATED BucketInfo;
+        CREATE_BUCKET: POST "/v1/buckets", Body<BucketCreation> => CREATED BucketInfo;
         /// Get a bucket's settings and usage.
         GET_BUCKET: GET "/v1/buckets/{name}", () => OK BucketOverview;
         /// Change a bucket's consistency level, storage class or quota.

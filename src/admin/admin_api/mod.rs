@@ -50,9 +50,10 @@ mod workers;
 mod tests;
 
 pub use api::{
-    BucketInfo, BytesReport, CreateBucketRequest, CreateKeyRequest, ExtentInfo, ExtentReplica,
-    GrantInfo, GrantRequest, HistoryQuery, HistoryReport, InitReport, InitRequest, KeyCreated,
-    KeyInfo, LocateQuery, OPERATOR_OWNER_ID, SetBucketRequest, SetKeyRequest, WriteInfo,
+    BucketCreation, BucketInfo, BytesReport, CreateBucketRequest, CreateKeyRequest, ExtentInfo,
+    ExtentReplica, GrantInfo, GrantRequest, HistoryQuery, HistoryReport, InitReport, InitRequest,
+    KeyCreated, KeyInfo, LocateQuery, OPERATOR_OWNER_ID, SetBucketRequest, SetKeyRequest,
+    WriteInfo,
 };
 pub use bucket_owner::{OwnerReport, SetOwnerRequest};
 pub use charts::{PartitionInfo, PartitionsReport, TrafficReport, TrafficSample};

@@ -2,8 +2,11 @@
 
 use quorate_access::audit;
 use quorate_blob::Availability;
+use quorate_registry::settings::KvMode;
 
-use crate::admin_api::api::{BucketInfo, CreateBucketRequest, GrantRequest, SetBucketRequest};
+use crate::admin_api::api::{
+    BucketCreation, BucketInfo, CreateBucketRequest, GrantRequest, SetBucketRequest,
+};
 use crate::admin_api::dispatch::{Call, Routes};
 use crate::admin_api::endpoints;
 use crate::admin_api::error::{AdminError, ApiResult, ErrorKind};
@@ -31,11 +34,20 @@ async fn buckets(Call { control, .. }: Call) -> ApiResult<Vec<BucketSummary>> {
 }
 
 async fn create_bucket(
-    Call { control, input, .. }: Call<0, CreateBucketRequest>,
+    Call { control, input, .. }: Call<0, BucketCreation>,
 ) -> ApiResult<BucketInfo> {
-    let request = input?;
-    audit::object(&request.name, "");
-    control.create_bucket(request).await
+    let BucketCreation { name, level, n, owner, kv } = input?;
+    audit::object(&name, "");
+    let request =
+        CreateBucketRequest { name: name.clone(), level, n, owner, kv: kv.unwrap_or_default() };
+    let created = control.create_bucket(request).await?;
+    if kv == Some(KvMode::Siblings)
+        && let Ok((registry, _)) = control.identity_registry()
+        && let Some(bucket) = registry.bucket(&name)
+    {
+        registry.await_sloppy_values(&bucket).await;
+    }
+    Ok(created)
 }
 
 async fn bucket(Call { control, path: [name], .. }: Call<1>) -> ApiResult<BucketOverview> {

@@ -20,7 +20,8 @@ const OPTIONS = [
   { label: 'Enable versioning', name: 'versioning', type: 'checkbox' },
   { label: 'Enable Object Lock, which includes versioning and cannot be disabled', name: 'lock', type: 'checkbox' }];
 const KV_MODE = { label: 'Key-value mode', name: 'kv', help: 'This affects only the key-value API, and you cannot change it later.',
-  options: [{ value: 'siblings', label: 'siblings: always writable, keeps concurrent values' }, { value: 'strong', label: 'strong: one value per key, with compare-and-swap' }] };
+  options: [{ value: '', label: 'default: siblings, for a bucket that mainly stores objects' },
+    { value: 'siblings', label: 'siblings: always writable, keeps concurrent values' }, { value: 'strong', label: 'strong: one value per key, with compare-and-swap' }] };
 const NO_OWNER = '(none)';
 
 /** The settings that follow the creation of a bucket, each with its command. */
@@ -57,22 +58,22 @@ async function createAsOperator() {
     { label: 'Consistency level', name: 'level', options: LEVELS, value: status.default_level, help: 'If you are not sure, choose strong.' },
     { label: 'Replication factor', name: 'n', type: 'number', min: 1, max: 16, value: 3, required: true, help: 'You cannot change this after the bucket is created.' },
     { label: 'Quota', name: 'quota', placeholder: 'No limit, or a size such as 100GiB' }, KV_MODE, ...OPTIONS];
-  const line = ({ name, owner, level, n, kv }) => sh`quorate bucket create ${name} --level ${level} --n ${n} ${[owner !== NO_OWNER && ['--owner', owner || 'KEYID'], kv === 'strong' && ['--kv', kv]]}`;
+  const line = ({ name, owner, level, n, kv }) => sh`quorate bucket create ${name} --level ${level} --n ${n} ${[owner !== NO_OWNER && ['--owner', owner || 'KEYID'], Boolean(kv) && ['--kv', kv]]}`;
   return askToCreate(fields, line, ({ name, owner, level, n, kv, quota: most, versioning, lock }) => {
     if (most) parseBytes(most);
     if ((versioning || lock) && (level !== 'strong' || owner === NO_OWNER)) throw new Error('versioning and Object Lock require an owner and the consistency level strong');
-    return admin('POST', 'buckets', { name, level, n: Number(n), kv, owner: owner === NO_OWNER ? null : owner });
+    return admin('POST', 'buckets', { name, level, n: Number(n), kv: kv || undefined, owner: owner === NO_OWNER ? null : owner });
   });
 }
 
 const createAsOwner = () => askToCreate([NAME, KV_MODE, ...OPTIONS],
-  ({ name, kv }) => (kv === 'strong' ? sh`quorate kv create-bucket ${name} --kv strong` : sh`aws s3 mb ${`s3://${name}`}`),
+  ({ name, kv }) => (kv ? sh`quorate kv create-bucket ${name} --kv ${kv}` : sh`aws s3 mb ${`s3://${name}`}`),
   async ({ name, kv, versioning, lock }) => {
     // With a slash it would name an object, and put an empty one there.
     if (!/^[a-z0-9][a-z0-9.-]*$/.test(name)) throw new Error(`'${name}' is not a valid bucket name: use only lowercase letters, numbers, periods and hyphens`);
     // S3 accepts the creation of a bucket that the caller already owns, and the further steps would then change that bucket.
     if ((await own('GET', 'buckets')).some((it) => it.name === name)) throw new Error(`a bucket named '${name}' already exists`);
-    await request('PUT', { bucket: name, headers: { ...(kv === 'strong' && { 'x-quorate-kv': kv }), ...((versioning || lock) && { 'x-quorate-level': 'strong' }) } });
+    await request('PUT', { bucket: name, headers: { ...(kv && { 'x-quorate-kv': kv }), ...((versioning || lock) && { 'x-quorate-level': 'strong' }) } });
   });
 
 async function create(page) {

@@ -130,7 +130,12 @@ impl CreateBucket {
             settings: Arc::clone(settings),
         };
         match call.registry().create_bucket(requested).await {
-            Ok(_) => call.announce_bucket(super::listen::BUCKET_CREATED, &call.caller.writer()),
+            Ok(bucket) => {
+                call.announce_bucket(super::listen::BUCKET_CREATED, &call.caller.writer());
+                if kv == Some(KvMode::Siblings) {
+                    call.registry().await_sloppy_values(&bucket).await;
+                }
+            }
             // In `us-east-1`, repeating the request succeeds, unless it specifies settings that
             // differ from those of the existing bucket.
             Err(RegistryError::BucketOwned) if !same_access_and_tags(&call, name, settings) => {
