@@ -14,7 +14,7 @@ use crate::entropy::Seed;
 use crate::faults::{DISKS, Kind, MEMBERS, NETWORK, pick};
 
 /// Seeds whose runs of 60 seconds together have every feature, incident and fault.
-pub const FIXED_SEEDS: &[u64] = &[7, 18, 43, 46, 74, 227, 257, 286, 407, 745, 1725];
+pub const FIXED_SEEDS: &[u64] = &[6, 7, 18, 43, 46, 74, 227, 257, 286, 407, 745, 1725];
 
 /// The zones of a site with four nodes. Smaller sites have one zone.
 pub(super) const UNEQUAL_ZONES: [&str; 4] = ["a", "a", "b", "c"];

@@ -24,7 +24,6 @@ const HOLD: &str = "x-amz-object-lock-legal-hold";
 pub(super) const TAGS_LEFT_OUT: &str = "the destination does not support tags";
 pub(super) const HEADERS_CHANGED: &str =
     "the destination rejects repeated spaces or non-ASCII text in a header";
-const UNENCRYPTED: &str = "the destination did not encrypt it";
 const CACHE_CONTROL_CHANGED: &str =
     "the proxy changed its Cache-Control header; give the target an https URL";
 
@@ -75,6 +74,7 @@ impl PlainDelivery<'_> {
             return tagged;
         }
         self.send_locks(record, head, version).boxed().await?;
+        self.check_earlier_encryption(record, head).boxed().await?;
         self.check_headers(record, head).and(tagged)
     }
 
@@ -84,9 +84,6 @@ impl PlainDelivery<'_> {
         record: &ObjectRecord,
         head: &RemoteHead,
     ) -> Result<(), PlainError> {
-        if record.encryption.is_some() && !self.shows_encryption(&head.headers) {
-            return Err(PlainError::Incomplete(UNENCRYPTED));
-        }
         if has_simplified_headers(head, record) {
             return Err(PlainError::Incomplete(HEADERS_CHANGED));
         }

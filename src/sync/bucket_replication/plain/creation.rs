@@ -65,6 +65,7 @@ impl PlainDelivery<'_> {
     async fn check_new_replica(&self, record: &ObjectRecord) -> Result<(), PlainError> {
         let head = confirmed_head(self.client, record.key.as_str(), None).await?;
         if let Some(head) = head.filter(|head| headers::is_replica_of(head, record)) {
+            self.check_encryption(record, &head)?;
             self.check_headers(record, &head)?;
             if record.encryption.is_some() {
                 self.experience.trust_encryption();

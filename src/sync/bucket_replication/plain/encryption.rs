@@ -10,12 +10,14 @@ use http::{HeaderMap, Method};
 
 use quorate_base::env::mutation::has_bug;
 use quorate_catalog::ObjectRecord;
-use quorate_network::client::s3::{RemoteError, S3Request};
+use quorate_network::client::s3::{RemoteError, RemoteHead, S3Request};
 
 use super::evidence::is_denied;
+use super::headers::set;
 use super::{PlainDelivery, PlainError};
 
 const ENCRYPTION: &str = "x-amz-server-side-encryption";
+const UNENCRYPTED: &str = "the destination did not encrypt it";
 
 impl PlainDelivery<'_> {
     /// Returns whether `record` is encrypted, and the destination has not encrypted a replica yet.
@@ -35,6 +37,35 @@ impl PlainDelivery<'_> {
                 .to_string()
                 .trim_end_matches(":443")
                 .ends_with(".r2.cloudflarestorage.com")
+    }
+
+    /// Fails if `record` is encrypted and its replica `head` is not.
+    pub(super) fn check_encryption(
+        &self,
+        record: &ObjectRecord,
+        head: &RemoteHead,
+    ) -> Result<(), PlainError> {
+        let is_plaintext = record.encryption.is_some() && !self.shows_encryption(&head.headers);
+        if is_plaintext { Err(PlainError::Incomplete(UNENCRYPTED)) } else { Ok(()) }
+    }
+
+    /// Checks a replica that another site may have sent. If only this site encrypts all objects, that
+    /// site has not requested encryption, so a destination that can encrypt is not at fault.
+    pub(super) async fn check_earlier_encryption(
+        &self,
+        record: &ObjectRecord,
+        head: &RemoteHead,
+    ) -> Result<(), PlainError> {
+        let checked = self.check_encryption(record, head);
+        if checked.is_ok() || self.request.bucket.settings.placement.is_none() {
+            return checked;
+        }
+        let mut headers = HeaderMap::new();
+        set(&mut headers, ENCRYPTION, "AES256");
+        match self.require_encryption(record, &headers).await {
+            Err(error) if error.is_permanent() => checked,
+            result => result,
+        }
     }
 
     /// Fails if the destination would store an upload of `record` with `headers` unencrypted.
