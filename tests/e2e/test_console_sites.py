@@ -44,6 +44,11 @@ def test_an_operator_adds_a_copy_and_switches_to_it(request, new_cluster):
     tab.type("Sites with a copy", "west")
     tab.confirm("Save")
     expect(tab.row("Buckets", bucket)).to_contain_text("west ready", timeout=60_000)
+    tab.press("Compare")
+    tab.page.get_by_label("Read all data on both sides").check()
+    with tab.page.expect_request("**/placement/verify") as sent:
+        tab.confirm("Compare")
+    assert sent.value.post_data_json == {"repair": False, "deep": True}
     tab.press("Change home")
     tab.confirm("Change home")
     expect(tab.row("Buckets", bucket)).to_contain_text("east ready", timeout=60_000)
