@@ -4,6 +4,7 @@ import contextlib
 import json
 import secrets
 import shutil
+import signal
 import time
 from collections.abc import Callable, Iterator
 
@@ -104,7 +105,10 @@ def test_a_backup_that_is_started_beside_its_site_changes_nothing(sites: SitePai
         drill.secret = sites.east.cluster.secret
         shutil.move(f"{sites.east.data_dir}.backup", clone.data_dir)
         clone.write_config()
+        # A copy refuses to start if its original responds on the peer network, which a drill does not share.
+        sites.east.process.send_signal(signal.SIGSTOP)
         clone.start()
+        sites.east.process.send_signal(signal.SIGCONT)
 
         eventually(lambda: "another cluster" in findings(clone).get("SITE_RESTORED", ""), "the clone names the cause")
 
