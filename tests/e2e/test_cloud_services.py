@@ -168,8 +168,10 @@ def test_rejected_uploads_end_or_back_off(pair: Pair, s3: Any) -> None:
     time.sleep(13)
     assert 2 < it.service.puts() <= 10 and status_of(s3, it.bucket, "k") == "PENDING"
     it.service.rejection = None
-    catch_up(it.node, it.bucket)
+    assert await_state(it.node, it.bucket, is_settled)["condition"] == "incomplete"
     assert stored(s3, it.remote) == {"k": b"data"}
+    assert verify(it.node, it.bucket) == (0, {})
+    catch_up(it.node, it.bucket)
 
 
 @pytest.mark.lengthy
