@@ -167,6 +167,10 @@ impl Run {
                 let local = Observation { server: attempt.site.name, ..seen };
                 is_raced || ledger.of(key).any(|it| !self.is_known(it, local))
             }
+            // A plaintext object cannot grow while new data must be encrypted.
+            (Action::Put(_), PutStyle::Append, "400 EncryptionTypeMismatch") => {
+                ["default-encryption", "encrypt-all"].iter().any(|it| self.commands.has_changed(it))
+            }
             // Uploads do not follow a bucket to its new home.
             (Action::Put(_), PutStyle::Multipart, "404 NoSuchUpload") => is_disturbed,
             (Action::DeleteVersion, _, "403 AccessDenied") => ledger.of(key).any(|it| {
