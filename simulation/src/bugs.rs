@@ -399,7 +399,7 @@ pub const NAMED: &[Bug] = &[
     ),
     final_round(
         ("noncurrent-not-healed", "The search for lost data skips noncurrent versions."),
-        12,
+        14,
         "I18: a site is not healed",
     ),
     sites(

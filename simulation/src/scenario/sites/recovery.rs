@@ -14,6 +14,7 @@ use crate::sites::{ACCESS_KEY, SECRET_KEY, Site};
 
 /// The bucket that imports a plain backup.
 const IMPORTED: &str = "restored";
+const OVERWRITTEN_KEYS: usize = 2;
 const RULE: &str = "<ReplicationConfiguration><Role></Role><Rule><Status>Enabled</Status>\
     <Priority>1</Priority><Filter></Filter>\
     <Destination><Bucket>arn:aws:s3:::peer</Bucket></Destination>\
@@ -34,6 +35,9 @@ enum Scope {
 impl Run {
     pub(super) async fn restore_backup(&self, seed: Seed) -> anyhow::Result<()> {
         let (home, new) = (self.home()?, self.replacement());
+        if self.features.keeps_versions() {
+            Box::pin(self.undo_overwrites(&home, seed.of("overwrites"))).await?;
+        }
         let mut values = Vec::new();
         for key in self.entry_keys().into_iter().filter(|key| !self.has_lost_write(key)) {
             let read = async || entries::read(&home, &key).await;
@@ -63,6 +67,23 @@ impl Run {
         }
         self.count("restored backups");
         self.check_surviving_settings(std::slice::from_ref(new)).await
+    }
+
+    /// Overwrites some objects, and deletes the new versions once the backup has them. The clients
+    /// do that too, but usually write the key again before the restore.
+    async fn undo_overwrites(&self, home: &Site, seed: Seed) -> anyhow::Result<()> {
+        let (first, mut keys) = (self.ledger.borrow().writes.len(), self.keys());
+        keys.retain(|key| current_of(&self.ledger.borrow().audited, key).is_some());
+        for key in keys.into_iter().take(OVERWRITTEN_KEYS) {
+            let seed = seed.of(&key);
+            self.write(home, seed, Action::Put(2), (key, None)).await;
+        }
+        self.settle().await?;
+        let puts = self.ledger.borrow().writes[first..].to_vec();
+        for put in puts.into_iter().filter(|put| put.version.is_some()) {
+            self.write(home, seed, Action::DeleteVersion, (put.key, put.version)).await;
+        }
+        Box::pin(self.audit()).await
     }
 
     /// Sometimes lets the backup expire its noncurrent versions, as the manual suggests.

@@ -118,7 +118,7 @@ impl Run {
         write
     }
 
-    async fn write(
+    pub(super) async fn write(
         &self,
         site: &Site,
         seed: Seed,
