@@ -257,6 +257,7 @@ pub(super) struct Scanner {
     next_tick: Monotonic,
     /// The gossip facts that were last published.
     published: BTreeMap<&'static str, String>,
+    peer_damage: KnownDamage,
     /// The number of lost objects in the last complete count.
     lost: u64,
     /// The loss records that were last forwarded, with their receiver and the time of sending.
@@ -306,13 +307,18 @@ impl Scanner {
         total.shards.iter().for_each(|(shard, it)| damage.record(shard.bucket, it.affected()));
         let own = serde_json::to_string(&damage).ok().filter(|_| damage != KnownDamage::default());
         self.publish(DAMAGE_FACT, &own.unwrap_or_default());
-        for peer in monitor.gossip.peers() {
-            // Other nodes have taken over the shards of a peer that is down.
-            let is_counting = peer.node != monitor.local_node() && peer.liveness == Liveness::Up;
-            let fact = peer.facts.get(DAMAGE_FACT).filter(|_| is_counting);
-            damage.merge(fact.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default());
-        }
+        damage.merge(self.peer_damage.clone());
         monitor.catalog.set_known_damage(damage);
+    }
+
+    /// Sums the damage of the live peers. Other nodes have taken over the shards of the others.
+    fn observe_damage(&mut self, peers: &[PeerState]) {
+        let local = self.monitor.local_node();
+        let live = peers.iter().filter(|it| it.node != local && it.liveness == Liveness::Up);
+        self.peer_damage = KnownDamage::default();
+        for fact in live.filter_map(|peer| peer.facts.get(DAMAGE_FACT)) {
+            self.peer_damage.merge(serde_json::from_str(fact).unwrap_or_default());
+        }
     }
 
     /// Reports the data that this node lacks, and updates the conditions.
@@ -324,6 +330,7 @@ impl Scanner {
         let has_unfetchable = monitor.catalog.blobs().unfetchable_extents() > 0;
         self.publish(UNFETCHABLE_FACT, if has_unfetchable { "yes" } else { "" });
         let (mut peers, rebalance) = (monitor.gossip.peers(), layout.course());
+        self.observe_damage(&peers);
         // A returned member stores fragments in its reserved slots even while it is out.
         let stores = |node| {
             !rebalance.is_out(node)
@@ -516,6 +523,7 @@ impl ObjectMonitor {
             sloppy: SloppyWrites::default(),
             next_tick: self.clock().monotonic(),
             published,
+            peer_damage: KnownDamage::default(),
             lost: 0,
             forwarded: None,
         };
