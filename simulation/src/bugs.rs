@@ -224,7 +224,7 @@ pub const NAMED: &[Bug] = &[
     test(
         ("healing-trusts-client", "A client heals a locked version with any data."),
         ("site_data", "client_cannot_change_a_locked_version_by_healing_it"),
-        "a locked version has other data",
+        "a protected version has other data",
     ),
     test(
         ("caught-up-ignores-sites", "The status of a target covers only the local site."),

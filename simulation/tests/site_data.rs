@@ -224,7 +224,9 @@ impl Pair {
 /// delivery can leave an unreferenced duplicate, so every occurrence is corrupted.
 fn rot(site: &Site) {
     let mut is_stored = false;
-    for (disk, name) in site.cluster.segment_files(site.cluster.members()[0]) {
+    for (disk, name) in
+        site.cluster.members().into_iter().flat_map(|it| site.cluster.segment_files(it))
+    {
         let bytes = disk.bytes(&name);
         for position in (0..bytes.len()).filter(|it| bytes[*it..].starts_with(b"<00><00>")) {
             disk.flip_bit(&name, position, 0);
@@ -530,26 +532,44 @@ fn client_cannot_change_a_locked_version_by_healing_it() {
         pair.create_backup().await?;
         pair.put("key", 2_000).await?;
         pair.sleep(3).await;
-        rot(west);
-        let node = west.node()?;
-        let bucket = node.registry().bucket(BUCKET).unwrap();
-        let scope = DigestScope { prefix: String::new(), rules: None };
-        let query = DataQuery { scope, depth: CheckDepth::Bytes, cursor: <_>::default() };
-        let page = Box::pin(node.catalog.find_damaged_bodies(&bucket, &query)).await?;
-        assert_eq!(page.damaged.len(), 1, "{page:?}");
-        let (body, key) = (&page.damaged[0], Some(page.damaged[0].key.clone()));
-        let sender = ReplicaSender::Bucket(ReplicaRights { key, ..<_>::default() });
-        let receiver = node.catalog.replica_receiver(&bucket, &sender)?;
-        let heal = async |data: Bytes| {
-            let mut source = ReadyBody::new(data);
-            Box::pin(receiver.heal_body(body, ReplicaData::Attached(&mut source))).await
-        };
-        let forged = Bytes::from(vec![b'x'; 2_000]);
-
-        assert!(heal(forged.clone()).await.is_err(), "a locked version has other data");
-        heal(pair.versions[0].1.clone()).await?;
-        heal(forged).await?;
-
-        pair.check(west).await
+        heal_with_wrong_and_right_data(pair, west).await
     });
+}
+
+#[test]
+fn client_cannot_replace_data_that_a_stopped_node_may_have() {
+    with_pair(ClusterOptions { nodes: 3, ..one_node() }, async |pair, [east, west]| {
+        pair.create_backup().await?;
+        let data = "<00>".repeat(500);
+        send(east, request(Method::PUT, "key").bytes(data.clone())).await?;
+        pair.remember("key", data.into()).await?;
+        pair.sleep(3).await;
+        west.cluster.crash(west.cluster.members()[2]);
+        pair.sleep(20).await;
+        heal_with_wrong_and_right_data(pair, west).await
+    });
+}
+
+async fn heal_with_wrong_and_right_data(pair: &Pair, west: &Site) -> Result<()> {
+    rot(west);
+    let node = west.node()?;
+    let bucket = node.registry().bucket(BUCKET).unwrap();
+    let scope = DigestScope { prefix: String::new(), rules: None };
+    let query = DataQuery { scope, depth: CheckDepth::Bytes, cursor: <_>::default() };
+    let page = Box::pin(node.catalog.find_damaged_bodies(&bucket, &query)).await?;
+    assert_eq!(page.damaged.len(), 1, "{page:?}");
+    let (body, key) = (&page.damaged[0], Some(page.damaged[0].key.clone()));
+    let sender = ReplicaSender::Bucket(ReplicaRights { key, ..<_>::default() });
+    let receiver = node.catalog.replica_receiver(&bucket, &sender)?;
+    let heal = async |data: Bytes| {
+        let mut source = ReadyBody::new(data);
+        Box::pin(receiver.heal_body(body, ReplicaData::Attached(&mut source))).await
+    };
+    let forged = Bytes::from(vec![b'x'; 2_000]);
+
+    assert!(heal(forged.clone()).await.is_err(), "a protected version has other data");
+    heal(pair.versions[0].1.clone()).await?;
+    heal(forged).await?;
+
+    pair.check(west).await
 }

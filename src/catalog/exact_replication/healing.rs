@@ -8,8 +8,9 @@
 //!
 //! # Failure cases
 //! - *A transfer is interrupted.* Its extents are collected as orphans, and its chunks are reused.
-//! - *The other cluster sends wrong data for a locked version.* Unless that cluster is a site, the
-//!   data must match the ETag. Data that cannot be checked never replaces data that may return.
+//! - *The other cluster sends wrong data.* Unless that cluster is a site, the data of a locked
+//!   version must match the ETag. Data that the ETag does not confirm never replaces data that may
+//!   return.
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
@@ -226,7 +227,7 @@ impl ReplicaReceiver<'_> {
             }
         };
         let healed = with_new_body(&body.object, &new);
-        Box::pin(self.check_locked_data(body, healed, Bytes::new())).await?;
+        Box::pin(self.check_client_data(body, healed, Bytes::new())).await?;
         if let Some(upload) = staged {
             // The chunks of an upload that was aborted during the check may have been freed.
             Box::pin(catalog.uploads().get(bucket, key, upload)).await?;
@@ -281,7 +282,7 @@ impl ReplicaReceiver<'_> {
         if !matches!(object.body, BodyLocation::Inline { crc, .. } if crc.matches(&inline)) {
             return Err(WRONG_DATA);
         }
-        Box::pin(self.check_locked_data(body, object.clone(), inline.clone())).await?;
+        Box::pin(self.check_client_data(body, object.clone(), inline.clone())).await?;
         let row = body.unreadable_row.clone().unwrap_or_else(|| object_row(bucket, &body.key));
         let coordinator = &self.catalog.coordinator;
         let restored = Box::pin(coordinator.refill_inline(&row, bucket.n.into(), inline)).await;
@@ -311,28 +312,32 @@ impl ReplicaReceiver<'_> {
         Ok(stored.into())
     }
 
-    /// Checks that an S3 client does not use the damage to change a locked version.
-    async fn check_locked_data(
+    /// Checks that an S3 client does not use the damage to change a locked version, or any version
+    /// whose data may return.
+    async fn check_client_data(
         &self,
         body: &LocalBody,
         healed: StoredObject,
         inline: Bytes,
     ) -> Result<(), ReplicaError> {
-        if matches!(self.sender, ReplicaSender::Site(_))
-            || healed.lock == ObjectLock::default()
-            || has_bug("healing-trusts-client")
-        {
+        if matches!(self.sender, ReplicaSender::Site(_)) || has_bug("healing-trusts-client") {
             return Ok(());
         }
         if has_md5_etag(&healed) {
             let head = healed.to_record(&body.key, UnixMillis(0));
             let reader = self.open_body(head, healed.body, inline).await?;
-            return if md5_etag(&reader).await? == healed.etag { Ok(()) } else { Err(WRONG_DATA) };
+            if md5_etag(&reader).await? == healed.etag {
+                return Ok(());
+            }
+            // The ETag of an appended or imported object may only look like an MD5.
+            if healed.lock != ObjectLock::default() {
+                return Err(WRONG_DATA);
+            }
         }
         let is_final = self.catalog.assignment().is_ok_and(|it| it.down().is_empty())
             || self.catalog.indexed_state(self.bucket, body).await? == Availability::Lost;
         is_final.then_some(()).ok_or(ReplicaError::Unready(
-            "a node that is down may have the data of the locked version; start or remove that node",
+            "a node that is down may have the data of the version; start or remove that node",
         ))
     }
 }

@@ -112,10 +112,17 @@ impl Placements {
 
     /// Succeeds only if the home has every version of this site, and has read all of its data.
     pub(super) async fn prove_redundant(&self, name: &str) -> Result<(), PlacementError> {
+        // A lasting obstacle must not make the home read the whole bucket at every attempt.
+        self.examine_home(name, &[CheckDepth::Index]).boxed().await?;
+        // The last pass finds a disk that failed while the data was being read.
+        self.examine_home(name, &[CheckDepth::Bytes, CheckDepth::Index]).boxed().await
+    }
+
+    /// Checks the home's data at each depth, and then its versions.
+    async fn examine_home(&self, name: &str, depths: &[CheckDepth]) -> Result<(), PlacementError> {
         let (bucket, placement) = self.placed(name)?;
         let home = &placement.home;
-        // The last pass finds a disk that failed while the data was being read.
-        for depth in [CheckDepth::Bytes, CheckDepth::Index] {
+        for &depth in depths {
             if !has_bug("copy-dropped-unread") && self.heal_home(name, home, depth).await? > 0 {
                 let reason = format!("site '{home}' was healed, and must read its data again");
                 return Err(PlacementError::unavailable(reason));

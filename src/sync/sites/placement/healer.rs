@@ -116,7 +116,12 @@ impl Healer {
                 schedule.futile = if healed > 0 { 0 } else { schedule.futile.saturating_add(1) };
                 error
             }
-            Err(error) => Some(error),
+            Err(error) => {
+                // A target has just responded, so its failure may last. A site may merely be down.
+                let is_target = to.purpose() == Purpose::Replication;
+                schedule.futile = schedule.futile.saturating_add(u32::from(is_target));
+                Some(error)
+            }
         };
         schedule.search_due = clock.monotonic() + DELAYS.delay(schedule.futile);
         schedule.error = error.map(|it| format!("cannot heal bucket {}: {it}", bucket.name));
