@@ -210,8 +210,8 @@ health_codes! {
             NAME`.";
     LdapUnreachable = "LDAP_UNREACHABLE", Warning,
         meaning: "A node cannot connect to the LDAP server, bind as `ldap.bind_dn` or search for \
-            users and groups, or `ldap.policies` has a name outside the base DNs. LDAP sign-ins can \
-            fail on that node, but existing credentials keep working.",
+            users and groups. LDAP sign-ins can fail on that node, but existing credentials keep \
+            working.",
         action: "Start the LDAP server, or correct the `[ldap]` section and restart the node.";
     LinkBroken = "LINK_BROKEN", Warning,
         meaning: "Two nodes are up, but cannot connect to each other. If only one direction fails, \
