@@ -41,8 +41,10 @@ def test_a_restore_returns_the_version_that_was_current_at_the_source(new_cluste
         AWS_ACCESS_KEY_ID=access, AWS_SECRET_ACCESS_KEY=secret, AWS_ENDPOINT_URL=node.endpoint
     )
     written = s3.head_object(Bucket=restored, Key="k", VersionId=worse)["LastModified"].timestamp()
-    subprocess.run([BINARY, "bucket", "restore", restored, "--to", f"@{written:.0f}"], env=variables, check=True)
-    assert s3.get_object(Bucket=restored, Key="k")["Body"].read() == b"2"
+    command = [BINARY, "bucket", "restore", restored, "--to", f"@{written:.0f}"]
+    for flags, expected in (([], b"good"), (["--include-deleted"], b"2")):
+        subprocess.run([*command, *flags], env=variables, check=True)
+        assert s3.get_object(Bucket=restored, Key="k")["Body"].read() == expected
 
 
 @pytest.mark.lengthy

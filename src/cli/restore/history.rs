@@ -2,6 +2,8 @@
 
 use quorate_network::client::s3::RemoteVersion;
 
+use super::RestoreArgs;
+
 /// The relevant versions of one key.
 pub(super) struct History {
     pub(super) current: RemoteVersion,
@@ -20,13 +22,19 @@ impl History {
 
 /// Adds the next entry of a listing, in which the versions of a key are ordered from new to old.
 /// `time` is in Unix seconds.
-pub(super) fn add(histories: &mut Vec<History>, version: RemoteVersion, time: u64) {
+pub(super) fn add(
+    histories: &mut Vec<History>,
+    version: RemoteVersion,
+    time: u64,
+    args: &RestoreArgs,
+) {
     let past = (version.object.last_modified.0 / 1_000 <= time).then(|| version.clone());
     match histories.last_mut().filter(|it| it.current.object.key == version.object.key) {
         Some(history) => {
             // In a backup, the versions that its source has deleted can precede the current one.
             if version.is_latest {
                 (history.current, history.replaced) = (version, None);
+                history.past.take_if(|_| !args.include_deleted);
             } else {
                 history.replaced.get_or_insert(version.version_id);
             }

@@ -57,6 +57,10 @@ pub(super) struct RestoreArgs {
     /// Also add delete markers to the keys that have no version from that time
     #[arg(long)]
     delete: bool,
+    /// Also restore the deleted versions that a backup has retained above the current one, which
+    /// include undone overwrites
+    #[arg(long)]
+    include_deleted: bool,
     /// Skip the confirmation of a --delete that hides most objects; a script needs this flag only
     /// if the whole bucket was empty at that time
     #[arg(short, long)]
@@ -173,7 +177,7 @@ impl Restore<'_> {
             let page =
                 self.retry(|| self.client.list_versions(&self.args.prefix, after.as_ref())).await?;
             for version in page.versions {
-                history::add(&mut histories, version, self.time);
+                history::add(&mut histories, version, self.time, self.args);
             }
             after = page.next;
             // The versions of the last key may continue on the next page.
