@@ -82,8 +82,10 @@ impl KeyDrain {
         self.observed = outbox.sequencer;
         if let Err(error) = self.drain_record(&record, &outbox).await {
             // A link does not depend on the lane's target, which may have failed permanently.
-            if let Some((_, name)) =
-                parse_version_key(&row.sort).filter(|_| row.table == TableId::Versions)
+            // The entries of an overflow row look like links, but are undelivered changes.
+            if row.table == TableId::Versions
+                && overflow_sequencer(&row.sort).is_none()
+                && let Some((_, name)) = parse_version_key(&row.sort)
             {
                 Box::pin(self.catalog.finish_link(&self.bucket, &self.key, name)).await?;
             }
