@@ -461,6 +461,14 @@ pub const NAMED: &[Bug] = &[
         "the backup loses an object",
     ),
     test(
+        ("repair-keeps-abandoned-write", "A repair loses to the write of a removed site."),
+        (
+            "strong",
+            "site_registry::control_plane::authority::repair_replaces_a_removed_homes_write",
+        ),
+        "the backup has the wrong object",
+    ),
+    test(
         ("isolated-site-deletes-backup", "A site that may be removed deletes at targets."),
         (
             "strong",

@@ -87,6 +87,9 @@ pub struct ReplicaChange {
     /// changes with the same origin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) origin: Option<u64>,
+    /// The sender's term, if the change is a repair by a home that awaits no failed site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) settled_term: Option<u64>,
     /// The term in which a `null` version was written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) null_term: Option<u64>,
@@ -106,6 +109,8 @@ impl ReplicaChange {
         name: VersionName,
         summary: &ChangeSummary,
     ) -> Self {
+        let is_repair = summary.kind == EventKind::Existing && bucket.settings.is_home();
+        let placement = bucket.settings.placement.as_deref();
         Self {
             key: key.clone(),
             is_versioned: bucket.is_versioned(),
@@ -115,7 +120,10 @@ impl ReplicaChange {
             written: HybridTime::default(),
             stamps: Stamps::default(),
             state: SourceState::Deleted,
-            origin: bucket.settings.placement.as_ref().map(|_| bucket.created.0),
+            origin: placement.map(|_| bucket.created.0),
+            settled_term: placement
+                .filter(|it| is_repair && it.failed.is_empty())
+                .map(|it| it.term),
             null_term: None,
             is_relayed: summary.relayed_from().is_some(),
             withdrawal: None,

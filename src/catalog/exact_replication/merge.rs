@@ -106,6 +106,12 @@ impl Incoming {
         let Some(source) = self.common_source(local) else {
             return Ok(self.aligned(received, local.data).cmp(&local.data));
         };
+        // A write of an earlier term that such a home lacks comes from a site that was removed.
+        let is_abandoned = received < source.data
+            && self.change.settled_term.is_some_and(|term| source.data.term < term);
+        if is_abandoned && self.overrides && !has_bug("repair-keeps-abandoned-write") {
+            return Ok(Ordering::Greater);
+        }
         if received >= source.data || received.time <= source.data.time {
             return Ok(received.cmp(&source.data));
         }

@@ -288,6 +288,36 @@ fn site_outage_postpones_only_deletions_at_the_backup() {
 }
 
 #[test]
+fn repair_replaces_a_removed_homes_write() {
+    with_copies(async |all, [east, west, north]| {
+        Box::pin(back_up(all, east, north)).await?;
+        put(east, "key", "kept").await?;
+        sleep(all, 10).await;
+        all.internet.cut("east", "west");
+        all.internet.cut("west", "east");
+        fail_over(east, west).await?;
+        put(east, "key", "unseen").await?;
+        sleep(all, 10).await;
+
+        // Until its removal, the failed home can still deliver its write.
+        for (is_removed, expected) in [(false, "unseen"), (true, "kept")] {
+            if is_removed {
+                remove(east, west).await?;
+            }
+            let (node, key) = (west.node()?, Key::new("key".to_owned())?);
+            let bucket = node.registry().bucket(BUCKET).unwrap();
+            let id = bucket.settings.subscriptions.find(Purpose::Replication, "backup").unwrap().id;
+            Box::pin(node.catalog.queue_existing(&bucket, &key, id, &[None])).await?;
+            sleep(all, 10).await;
+
+            let backup = north.client(0).s3("replica", S3Request::new(Method::GET, "key")).await?;
+            assert_eq!(backup.body, expected, "the backup has the wrong object");
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn quota_does_not_block_a_failback() {
     with_copies(async |all, [east, west]| {
         let registry = east.node()?.registry().clone();
