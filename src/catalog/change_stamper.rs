@@ -23,6 +23,14 @@ pub(super) fn term_of(bucket: &BucketRecord) -> u64 {
     placement.filter(|_| !is_planted(Mutation::StampWithoutTerm)).map_or(0, |it| it.term)
 }
 
+/// Returns the local term if a change of `kind` is a repair by a home that awaits no failed site. A
+/// write of an earlier term that such a home lacks comes from a site that was removed.
+pub(super) fn settled_term(bucket: &BucketRecord, kind: EventKind) -> Option<u64> {
+    let placement = bucket.settings.placement.as_deref()?;
+    let is_settled = bucket.settings.is_home() && placement.failed.is_empty();
+    (kind == EventKind::Existing && is_settled).then_some(placement.term)
+}
+
 /// The source of one write's stamp.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ChangeStamper {

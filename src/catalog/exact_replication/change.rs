@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::change_stamper::settled_term;
 use crate::checksum::Checksum;
 use crate::encryption::Encryption;
 use crate::error::CatalogError;
@@ -109,8 +110,6 @@ impl ReplicaChange {
         name: VersionName,
         summary: &ChangeSummary,
     ) -> Self {
-        let is_repair = summary.kind == EventKind::Existing && bucket.settings.is_home();
-        let placement = bucket.settings.placement.as_deref();
         Self {
             key: key.clone(),
             is_versioned: bucket.is_versioned(),
@@ -120,10 +119,8 @@ impl ReplicaChange {
             written: HybridTime::default(),
             stamps: Stamps::default(),
             state: SourceState::Deleted,
-            origin: placement.map(|_| bucket.created.0),
-            settled_term: placement
-                .filter(|it| is_repair && it.failed.is_empty())
-                .map(|it| it.term),
+            origin: bucket.settings.placement.as_ref().map(|_| bucket.created.0),
+            settled_term: settled_term(bucket, summary.kind),
             null_term: None,
             is_relayed: summary.relayed_from().is_some(),
             withdrawal: None,

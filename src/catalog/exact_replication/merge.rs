@@ -106,7 +106,6 @@ impl Incoming {
         let Some(source) = self.common_source(local) else {
             return Ok(self.aligned(received, local.data).cmp(&local.data));
         };
-        // A write of an earlier term that such a home lacks comes from a site that was removed.
         let is_abandoned = received < source.data
             && self.change.settled_term.is_some_and(|term| source.data.term < term);
         if is_abandoned && self.overrides && !has_bug("repair-keeps-abandoned-write") {

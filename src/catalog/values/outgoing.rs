@@ -6,6 +6,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::change_stamper::settled_term;
 use crate::delivery_marks::Mark;
 use crate::error::CatalogError;
 use crate::row_keys::register_row;
@@ -38,6 +39,9 @@ pub(super) struct RegisterState {
     pub(super) kind: EventKind,
     /// The creation time of the sender's bucket, which is the same at all of its sites.
     pub(super) bucket_created: UnixMillis,
+    /// The sender's term, if the change is a repair by a home that awaits no failed site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) settled_term: Option<u64>,
 }
 
 /// The state of a key with siblings at the sender.
@@ -266,6 +270,7 @@ impl EntryDelivery<'_> {
             },
             kind: change.summary.kind,
             bucket_created: self.bucket.created,
+            settled_term: settled_term(self.bucket, change.summary.kind),
         })
     }
 }

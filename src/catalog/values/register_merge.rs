@@ -139,7 +139,9 @@ impl RegisterRecorder {
                          up with; if the source was restored, delete the replica",
                     ));
                 }
-                received > known || is_outranked
+                let is_abandoned =
+                    received < known && state.settled_term.is_some_and(|term| known.term < term);
+                received > known || is_outranked || (is_abandoned && overrides)
             }
             _ => aligned > local.order || overrides,
         };
@@ -173,5 +175,39 @@ impl RegisterRecorder {
             outbox: outbox.stored(),
             ..RegisterRow::from_request(self.bucket, value)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        BucketId, ChangeStamp, EventKind, HybridTime, KvValue, RegisterRecorder, RegisterStamp,
+        RegisterState, UnixMillis,
+    };
+
+    #[test]
+    fn repair_replaces_a_later_write_only_of_a_settled_term() {
+        let recorder = RegisterRecorder {
+            bucket: (BucketId::from_bytes([1; 16]), 1),
+            subscribers: Vec::new(),
+            floor: ChangeStamp::default(),
+            now: UnixMillis(0),
+            is_expiry: false,
+        };
+        let state = |time, settled_term| RegisterState {
+            value: Some(KvValue::new("value".into())),
+            stamp: RegisterStamp {
+                order: ChangeStamp { term: 1, time: HybridTime(time), salt: 0 },
+                ..RegisterStamp::default()
+            },
+            kind: EventKind::Existing,
+            bucket_created: UnixMillis(1),
+            settled_term,
+        };
+        let later = recorder.merge_from_bucket(None, (&state(9, None), false)).unwrap();
+
+        let wins = |term| recorder.merge_from_bucket(Some(&later), (&state(5, term), true)).is_ok();
+
+        assert_eq!([None, Some(1), Some(2)].map(wins), [false, false, true]);
     }
 }
