@@ -255,5 +255,7 @@ fn verification_reports_each_difference_once() {
         let state = Box::pin(other.report(None)).await.unwrap().replications.remove(0);
         assert_eq!(state.condition, ReplicationCondition::Differs, "{state:?}");
         assert!(state.last_error.unwrap().contains("2 differences"));
+        let resynced = Box::pin(other.start_resync("tests", &<_>::default())).await.unwrap();
+        assert_eq!(resynced.replications[0].condition, ReplicationCondition::Differs);
     });
 }

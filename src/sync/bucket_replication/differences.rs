@@ -1,17 +1,23 @@
 //! The record that a verification found objects missing or different at a target.
 //!
-//! Each subscription has at most one registry document. It is removed when a verification finds no
-//! such object, or when a repair or resync has queued them, so that the backlog shows them.
+//! Each subscription has at most one registry document. It is removed only when a comparison finds no
+//! such object. A repair or resync schedules that comparison, because a target may ignore a change.
 
+use futures_util::FutureExt as _;
 use serde::{Deserialize, Serialize};
 
 use quorate_base::env::mutation::has_bug;
 use quorate_base::types::counted;
-use quorate_catalog::Catalog;
+use quorate_catalog::{Catalog, CheckDepth};
 use quorate_registry::settings::Subscription;
 use quorate_registry::{BucketRecord, RegistryError};
 
+use super::backfill::BackfillProgress;
+use super::replicator::Replicator;
 use super::reports::{ReplicaComparison, ReplicaMismatch};
+
+/// The number of comparisons that may follow one repair or resync.
+const RECHECKS: u8 = 3;
 
 /// The prefix of the names of the documents. They are local to a cluster.
 pub(super) const DIFFERENCES_PREFIX: &str = "local/replica-differences:";
@@ -19,6 +25,8 @@ pub(super) const DIFFERENCES_PREFIX: &str = "local/replica-differences:";
 #[derive(Clone, Copy, Serialize, Deserialize)]
 struct Document {
     count: u64,
+    /// The number of automatic comparisons that are left.
+    rechecks: u8,
 }
 
 /// The access to the document of one subscription.
@@ -34,14 +42,18 @@ impl KnownDifferences<'_> {
         format!("{DIFFERENCES_PREFIX}{}:{}", self.bucket.id, self.subscription.id)
     }
 
+    fn stored(self) -> Option<Document> {
+        self.catalog.registry().document::<Document>(&self.document_name()).ok()?.map(|it| *it)
+    }
+
     /// Returns the message for the operator, if differences are known.
     pub(super) fn describe(self) -> Option<String> {
-        let stored = self.catalog.registry().document::<Document>(&self.document_name()).ok()??;
-        Some(format!(
-            "a verification found {}; run 'quorate replication verify {} --repair'",
-            counted(stored.count, "difference"),
-            self.bucket.name
-        ))
+        let Document { count, rechecks } = self.stored()?;
+        let next = match rechecks {
+            0 => format!("run 'quorate replication verify {} --repair'", self.bucket.name),
+            _ => "the repair will be verified once no change is pending".to_owned(),
+        };
+        Some(format!("a verification found {}; {next}", counted(count, "difference")))
     }
 
     /// Stores the outcome of a comparison. A comparison that stopped early clears nothing.
@@ -51,21 +63,22 @@ impl KnownDifferences<'_> {
         let extra =
             result.differences.iter().filter(|it| it.kind == ReplicaMismatch::Extra).count();
         let count = result.differing.saturating_sub(damaged + extra as u64);
-        let is_complete = result.error.is_none() || result.objects_only;
-        if is_complete && (count == 0 || result.queued > 0) {
-            return self.clear().await;
+        let (stored, is_complete) = (self.stored(), result.error.is_none() || result.objects_only);
+        if is_complete && count == 0 && stored.is_some() {
+            return self.store(None).await;
         }
         if count == 0 || !self.catalog.supports_data_checks() || has_bug("differences-forgotten") {
             return Ok(());
         }
-        self.store(Some(Document { count })).await
+        let rechecks =
+            if result.queued > 0 { RECHECKS } else { stored.map_or(0, |it| it.rechecks) };
+        self.store(Some(Document { count, rechecks })).await
     }
 
-    pub(super) async fn clear(self) -> Result<(), RegistryError> {
-        if self.describe().is_none() {
-            return Ok(());
-        }
-        self.store(None).await
+    /// Schedules a comparison, if differences are known.
+    pub(super) async fn schedule_recheck(self) -> Result<(), RegistryError> {
+        let Some(stored) = self.stored() else { return Ok(()) };
+        self.store(Some(Document { rechecks: RECHECKS, ..stored })).await
     }
 
     async fn store(self, document: Option<Document>) -> Result<(), RegistryError> {
@@ -75,5 +88,28 @@ impl KnownDifferences<'_> {
             Ok(())
         };
         Box::pin(self.catalog.registry().change_document(&name, change)).await
+    }
+}
+
+impl Replicator {
+    /// Compares both sides if the repair of known differences has been delivered.
+    pub(crate) async fn recheck_differences(
+        &self,
+        bucket: &BucketRecord,
+        subscription: &Subscription,
+    ) -> Result<(), RegistryError> {
+        let known = KnownDifferences { catalog: &self.catalog, bucket, subscription };
+        let Some(stored) = known.stored().filter(|it| it.rechecks > 0) else { return Ok(()) };
+        if BackfillProgress::of(self.catalog.registry(), bucket, subscription).is_some()
+            || !self.catalog.is_drained(bucket, subscription.id).boxed().await.unwrap_or(false)
+        {
+            return Ok(());
+        }
+        known.store(Some(Document { rechecks: stored.rechecks - 1, ..stored })).await?;
+        let mut result = ReplicaComparison::default();
+        let compared =
+            self.compare(bucket, subscription, CheckDepth::Index, &mut result).boxed().await;
+        result.error = compared.err();
+        known.record(&result).await
     }
 }

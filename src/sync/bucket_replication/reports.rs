@@ -35,7 +35,7 @@ pub enum ReplicationCondition {
     Failing,
     /// The target has rejected changes, which are not retried.
     Incomplete,
-    /// A verification found missing or different objects, which have not been queued again.
+    /// A verification found missing or different objects, and none has been clean since.
     Differs,
     /// The target does not receive the bucket's key-value entries.
     ObjectsOnly,

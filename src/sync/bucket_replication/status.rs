@@ -191,7 +191,7 @@ impl Replicator {
         self.catalog.registry().request_resync(&record, &ids).boxed().await?;
         for subscription in &subscriptions {
             let known = KnownDifferences { catalog: &self.catalog, bucket: &record, subscription };
-            known.clear().boxed().await?;
+            known.schedule_recheck().boxed().await?;
         }
         let report = self.report(Some(bucket)).await?;
         self.start_healing(record, subscriptions, &report).boxed().await;

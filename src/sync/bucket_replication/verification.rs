@@ -229,7 +229,7 @@ impl Replicator {
         }
     }
 
-    async fn compare(
+    pub(super) async fn compare(
         &self,
         bucket: &BucketRecord,
         subscription: &Subscription,

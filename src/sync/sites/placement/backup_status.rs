@@ -75,13 +75,16 @@ impl Placements {
         let (Some(local), Ok((_, placement))) = (self.sites.local(), self.placed(name)) else {
             return unreceived;
         };
+        if !placement.has_usable_copy(&local) && placement.home != local {
+            let home = &placement.home;
+            unreceived.error = Some(format!("this site has no usable copy; ask site '{home}'"));
+            return unreceived;
+        }
         let mut sites: Vec<&str> = senders(&placement, &local).collect();
         sites.extend(placement.dropping.iter().map(String::as_str).filter(|it| *it != local));
         let deadline = deadline_in(self.clock(), TIMEOUT);
         for site in sites {
-            let report = reports
-                .current(site)
-                .filter(|_| placement.has_usable_copy(&local) || placement.home == local);
+            let report = reports.current(site);
             // A report can be a second old, so only an inspection proves that nothing is pending.
             let state = match report {
                 Some(_) => {

@@ -73,6 +73,8 @@ impl Healer {
                 .filter(|it| matches!(it.purpose(), Purpose::Site | Purpose::Replication))
                 .collect();
             for subscription in subscriptions {
+                // After a failure, the status keeps reporting the differences.
+                drop(self.replicator.recheck_differences(&bucket, subscription).boxed().await);
                 let (id, due) = ((bucket.id, subscription.id), clock.monotonic() + DELAYS.first());
                 let fresh = Schedule { due, search_due: due, damaged: 0, futile: 0, error: None };
                 let mut schedule = earlier.remove(&id).unwrap_or(fresh);
