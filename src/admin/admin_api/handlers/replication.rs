@@ -64,6 +64,9 @@ async fn bucket_status(
 async fn verify(
     Call { control, path: [name], input }: Call<1, VerifyReplicasRequest>,
 ) -> ApiResult<ReplicaVerification> {
+    if let Some(message) = control.placements().and_then(|it| it.describe_missing_copy(&name)) {
+        return Err(AdminError::new(ErrorKind::Conflict, message));
+    }
     respond(replicator(&*control)?.verify_replicas(&name, input?))
 }
 

@@ -70,14 +70,23 @@ impl Placements {
         Ok(report)
     }
 
+    /// Returns the message for a bucket whose replicas this site cannot judge, because it lacks a copy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn describe_missing_copy(&self, name: &str) -> Option<String> {
+        let (local, (_, placement)) = (self.sites.local()?, self.placed(name).ok()?);
+        (!placement.has_usable_copy(&local) && placement.home != local).then(|| {
+            format!("this site has no usable copy of '{name}'; ask site '{}'", placement.home)
+        })
+    }
+
     async fn unreceived(&self, bucket: &BucketRecord, reports: &Reports) -> Unreceived {
         let (name, mut unreceived) = (bucket.name.as_str(), Unreceived::default());
         let (Some(local), Ok((_, placement))) = (self.sites.local(), self.placed(name)) else {
             return unreceived;
         };
-        if !placement.has_usable_copy(&local) && placement.home != local {
-            let home = &placement.home;
-            unreceived.error = Some(format!("this site has no usable copy; ask site '{home}'"));
+        unreceived.error = self.describe_missing_copy(name);
+        if unreceived.error.is_some() {
             return unreceived;
         }
         let mut sites: Vec<&str> = senders(&placement, &local).collect();
