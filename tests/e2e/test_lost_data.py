@@ -126,3 +126,15 @@ def test_a_deep_verification_finds_and_heals_corruption_in_a_backup(new_cluster:
 
     assert "Healed: 2 versions" in source.cli("replication", "verify", bucket, "--repair", "--deep").stdout
     assert [key for key, body in bodies.items() if read(backup.s3(), replica, key) != body] == []
+
+
+@pytest.mark.lengthy
+def test_a_site_without_a_copy_does_not_judge_the_backup(sites: SitePair) -> None:
+    s3 = sites.east.s3()
+    bucket, backup = new_bucket(s3), new_bucket(s3)
+    replicate(s3, bucket, rule(add_target(sites.east, sites.east.endpoint, backup, sites.east.cluster.key)))
+
+    eventually(lambda: "ask site 'east'" in sites.west.cli("replication", "status").stdout, "west names the home")
+    refused = sites.west.cli("replication", "verify", bucket, check=False)
+
+    assert refused.returncode != 0 and "ask site 'east'" in refused.stderr, refused
