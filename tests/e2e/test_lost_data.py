@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from cluster import Cluster, Node
+from cluster import Cluster, Node, until
 from replicas import MIB, add_target, await_state, catch_up, new_bucket, put_parts, replicate, rule, verify
 from site_pair import SitePair, eventually, placement, read, report
 from test_disks import folders, restart
@@ -92,6 +92,7 @@ def test_a_backup_and_its_source_heal_large_objects(new_cluster: NewCluster) -> 
     lose_segments(backup)
     assert verify(source, bucket)[0] == 1
     assert not await_state(source, bucket, lambda it: it["condition"] == "damaged")["caught_up"]
+    until(lambda: "TARGET_DAMAGED" in source.cli("status", check=False).stdout, 60, lambda: "no health finding")
     source.cli("replication", "resync", bucket)
     catch_up(source, bucket)
     assert [key for key, body in bodies.items() if read(backup.s3(), replica, key) != body] == []

@@ -40,6 +40,7 @@ use super::entry_coverage::EntryCoverage;
 use super::metrics::BACKFILL_QUEUED;
 use super::plain_copies::{PLAIN_COPIES_PREFIX, PlainCopies};
 use super::rejections::{REJECTIONS_PREFIX, Rejections};
+use super::target_damage::{DAMAGE_PREFIX, damage_document};
 
 /// The prefix of the names of checkpoints. They are local to a cluster.
 const DOCUMENT_PREFIX: &str = "local/backfill:";
@@ -185,6 +186,7 @@ impl Backfill {
             ENTRY_COVERAGE_PREFIX,
             REJECTIONS_PREFIX,
             DIFFERENCES_PREFIX,
+            DAMAGE_PREFIX,
             PLAIN_COPIES_PREFIX,
         ];
         let checkpoints = prefixes.map(|it| registry.document_names(it)).concat();
@@ -209,6 +211,7 @@ impl Backfill {
                 let differences =
                     KnownDifferences { catalog: &self.catalog, bucket: &bucket, subscription };
                 needed.extend([entries.document_name(), differences.document_name()]);
+                needed.insert(damage_document(&bucket, subscription));
                 needed.insert(Rejections::of(&registry, &bucket, subscription).name);
                 let copies = PlainCopies { registry: &registry, bucket: &bucket, subscription };
                 needed.insert(copies.document_name());

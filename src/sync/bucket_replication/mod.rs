@@ -17,6 +17,7 @@ mod rejections;
 mod replicator;
 mod reports;
 mod status;
+mod target_damage;
 mod upload_probe;
 mod verification;
 
@@ -31,3 +32,4 @@ pub use reports::{
     VerifyReplicasRequest,
 };
 pub use status::ReplicatorError;
+pub use target_damage::recorded_damage;

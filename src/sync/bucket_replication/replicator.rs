@@ -108,11 +108,7 @@ impl Replicator {
         Ok((destination, ReplicationMode::Exact))
     }
 
-    pub(super) fn destination(
-        &self,
-        bucket: &BucketRecord,
-        name: &str,
-    ) -> Result<Arc<Destination>, String> {
+    fn destination(&self, bucket: &BucketRecord, name: &str) -> Result<Arc<Destination>, String> {
         let registry = self.catalog.registry();
         let target = registry.target(name).ok_or_else(|| {
             format!("the target '{name}' does not exist; add it again with 'quorate target add'")

@@ -25,6 +25,7 @@ use super::reports::{
     ReplicationCondition as Condition, ReplicationMode, ReplicationReport, ReplicationState,
     ResyncRequest,
 };
+use super::target_damage::recorded_damage;
 
 /// The time for which a report waits for the probes of all targets.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -162,8 +163,7 @@ impl Replicator {
 
     fn known_problems(&self, bucket: &BucketRecord, subscription: &Subscription) -> Vec<Condition> {
         let catalog = &self.catalog;
-        let destination = self.destination(bucket, &subscription.target).ok();
-        let damaged = destination.and_then(|it| it.peer.damaged_versions()).unwrap_or(0);
+        let damaged = recorded_damage(catalog.registry(), bucket, subscription);
         let rejections = describe_rejections(catalog.registry(), bucket, subscription);
         let left_out = EntryCoverage { catalog, bucket, subscription }.left_out();
         let differences = KnownDifferences { catalog, bucket, subscription }.describe();

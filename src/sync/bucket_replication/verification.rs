@@ -28,6 +28,7 @@ use super::reports::{
     ReplicaVerification, ReplicationMode, ReplicationReport, VerifyReplicasRequest,
 };
 use super::status::ReplicatorError;
+use super::target_damage::record_damage;
 
 /// The maximum number of verifications that run on one node.
 const RUNNING_MAX: usize = 4;
@@ -157,7 +158,12 @@ impl Replicator {
         }
         let (destination, mode) = self.connect(bucket, subscription).await?;
         let damaged = destination.peer.damaged_versions().unwrap_or(0);
-        Ok((mode == ReplicationMode::Exact).then_some(damaged))
+        let damaged = (mode == ReplicationMode::Exact).then_some(damaged);
+        // A failure must not delay the healing, and the next poll stores the number again.
+        drop(
+            record_damage(&self.catalog, bucket, subscription, damaged.unwrap_or(0)).boxed().await,
+        );
+        Ok(damaged)
     }
 
     /// Heals the known damage of a bucket and of its exact replica.

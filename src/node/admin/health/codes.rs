@@ -380,6 +380,11 @@ health_codes! {
         meaning: "An event target has reached half of its limit of pending events.",
         action: "Repair the target, or raise its limit with \
             `quorate target set NAME --backlog-limit NUMBER`.";
+    TargetDamaged = "TARGET_DAMAGED", Warning,
+        meaning: "An exact replica has lost the data of some versions. The source polls it every 30 \
+            seconds, and heals it automatically.",
+        action: "Repair the disks of the target. If the finding stays, run \
+            `quorate replication verify BUCKET --repair`.";
     TargetFailing = "TARGET_FAILING", Warning,
         meaning: "Deliveries to a target or a site fail, and a change has been pending for more than \
             10 seconds. Pending changes are retried and are not lost.",

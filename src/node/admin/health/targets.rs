@@ -5,8 +5,9 @@ use quorate_admin::admin_api::Finding;
 use quorate_base::env::UnixMillis;
 use quorate_base::types::counted;
 use quorate_catalog::TargetBacklog;
-use quorate_registry::settings::Purpose;
-use quorate_registry::{DEFAULT_BACKLOG_LIMIT, OverflowPolicy};
+use quorate_registry::settings::{Purpose, Subscription};
+use quorate_registry::{BucketRecord, DEFAULT_BACKLOG_LIMIT, OverflowPolicy, Registry};
+use quorate_sync::bucket_replication::recorded_damage;
 
 use super::codes::HealthCode;
 
@@ -17,7 +18,7 @@ const FAILING_SECONDS: u64 = 10;
 const LAGGING_SECONDS: u64 = 300;
 
 impl Node {
-    /// Returns the findings about the backlogs of all targets and sites.
+    /// Returns the findings about the backlogs of all targets and sites, and about damaged targets.
     pub(super) fn target_findings(&self) -> Vec<Finding> {
         let (now, mut findings) = (self.environment().clock.wall(), Vec::new());
         for backlog in self.catalog.target_backlogs().iter() {
@@ -29,8 +30,29 @@ impl Node {
             }
             findings.extend(delay_finding(backlog, now));
         }
+        for bucket in self.registry().subscribed_buckets() {
+            let subscriptions = bucket.settings.subscriptions.of(Purpose::Replication);
+            findings.extend(
+                subscriptions.filter_map(|it| damage_finding(self.registry(), &bucket, it)),
+            );
+        }
         findings
     }
+}
+
+fn damage_finding(
+    registry: &Registry,
+    bucket: &BucketRecord,
+    subscription: &Subscription,
+) -> Option<Finding> {
+    let (name, target) = (&bucket.name, &subscription.target);
+    let versions = recorded_damage(registry, bucket, subscription);
+    (versions > 0).then(|| {
+        let lost = counted(versions, "version");
+        let summary = format!("target {target} has lost the data of {lost} of bucket {name}");
+        HealthCode::TargetDamaged
+            .finding(summary, format!("quorate replication verify {name} --repair"))
+    })
 }
 
 fn limit_finding(

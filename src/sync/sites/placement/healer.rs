@@ -65,7 +65,6 @@ impl Healer {
             self.replicator.publish_problems(&[]);
             return NextStep::after(INTERVAL);
         }
-        // Only this member learns regularly about the damage at the targets.
         self.replicator.publish_problems(&registry.subscribed_buckets());
         for bucket in registry.subscribed_buckets() {
             let all = bucket.settings.subscriptions.iter();
