@@ -24,8 +24,8 @@ use quorate_simulation::sites::{ACCESS_KEY, Deployment, REGION, SECRET_KEY, Site
 use quorate_simulation::world::{WorldOptions, simulate};
 use quorate_store::Family;
 use quorate_sync::sites::{
-    CopyComparison, CopyCondition, CopyStatus, Removal, SetPlacementRequest, SiteError, SwitchKind,
-    SwitchRequest, VerifyCopiesRequest,
+    CopyComparison, CopyCondition, CopyStatus, PlacementProblem, Removal, SetPlacementRequest,
+    SiteError, SwitchKind, SwitchRequest, VerifyCopiesRequest,
 };
 
 const BUCKET: &str = "data";
@@ -260,6 +260,7 @@ fn sites_report_lost_data_and_heal_each_other() {
 
         pair.lose_segments(west).await;
         pair.await_copy(Some(CopyCondition::Damaged)).await?;
+        assert!(east.node()?.placements().problems().contains_key(&PlacementProblem::Differs));
         pair.await_copy(Some(CopyCondition::Ready)).await?;
         pair.check(west).await?;
 
@@ -474,6 +475,39 @@ fn copy_that_cannot_heal_the_home_stays_until_the_version_is_deleted() {
 
         send(east, request(Method::DELETE, "key")).await?;
         pair.await_copy(None).await
+    });
+}
+
+#[test]
+fn copy_without_a_record_of_the_lost_version_leaves() {
+    with_pair(one_node(), async |pair, [east, west]| {
+        pair.create_copy(S3Request::bucket(Method::PUT)).await?;
+        send(east, request(Method::PUT, "key").bytes("a".repeat(9_000))).await?;
+        pair.sleep(3).await;
+        pair.lose_segments(east).await;
+        pair.edit_rows(west, Family::Objects, None).await;
+
+        set_copies(east, &[]).await?;
+
+        pair.await_copy(None).await
+    });
+}
+
+#[test]
+fn former_home_does_not_inherit_healed_damage() {
+    with_pair(one_node(), async |pair, [east, west]| {
+        pair.create_copy(locked_bucket()).await?;
+        pair.put("key", 9_000).await?;
+        pair.sleep(3).await;
+        pair.lose_segments(west).await;
+        assert_eq!(verify(east, VerifyCopiesRequest::default()).await?.differing_keys, 1);
+
+        let (node, to) = (east.node()?, SwitchRequest { to: "west".to_owned(), ..<_>::default() });
+        let start = || node.placements().switch_home(BUCKET, SwitchKind::Switch, to.clone());
+        while !Box::pin(start()).await?.finished {}
+
+        assert_eq!(copy_status(east).await?.map(|it| it.differences), Some(0));
+        Ok(())
     });
 }
 

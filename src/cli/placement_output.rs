@@ -49,7 +49,7 @@ fn agreement(copy: &CopyStatus) -> String {
             || "not compared yet".to_owned(),
             |it| format!("agreed as of {}", format_time(it)),
         ),
-        (count, _) => format!("differs in {}", counted(count, "key")),
+        (count, _) => format!("has {}", counted(count, "difference")),
     }
 }
 
@@ -197,7 +197,7 @@ pub(super) fn comparisons(reports: &[CopiesReport]) -> String {
         let result = match copy.differing_keys {
             0 => format!("agreed with the home as of {}", format_time(copy.started_unix_ms)),
             count => {
-                format!("differs in {}, {} queued for repair", counted(count, "key"), copy.queued)
+                format!("has {}, {} queued for repair", counted(count, "difference"), copy.queued)
             }
         };
         let (site, versions, pending) =

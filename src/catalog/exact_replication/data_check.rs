@@ -370,6 +370,22 @@ impl Catalog {
         Ok(body.has_data_of(wanted).then_some((body, contents.inline)))
     }
 
+    /// Returns whether this cluster has an object with the key and version ID of `body`, even with
+    /// other or unreadable data.
+    ///
+    /// # Errors
+    /// Returns an error if the records cannot be read.
+    #[doc(hidden)]
+    pub async fn has_record_of(
+        &self,
+        bucket: &BucketRecord,
+        body: &DamagedBody,
+    ) -> Result<bool, CatalogError> {
+        let version = (&body.key, body.version);
+        let rows = Box::pin(self.read_version_rows(bucket, version, ReadDetail::Record)).await?;
+        Ok(rows.found.is_some_and(|(_, contents)| contents.object.is_some()))
+    }
+
     /// Finds a version row with inline data in a listing, which works even if that data is corrupt.
     async fn find_embedded_body(
         &self,

@@ -272,7 +272,8 @@ async fn entry_condition(
 fn describe_damage(ReplicationState { bucket, damaged, .. }: &ReplicationState) -> Option<String> {
     (*damaged > 0).then(|| {
         format!(
-            "the target has lost the data of {}; run 'quorate replication verify {bucket} --repair'",
+            "the target has lost the data of {}; run 'quorate replication verify {bucket} --repair', \
+             and delete at the target any damaged version that the source no longer has",
             counted(*damaged, "version")
         )
     })

@@ -279,7 +279,7 @@ impl Replicator {
         let (comparison, obstacle) = compared.boxed().await.map_err(|error| error.to_string())?;
         add_exact(result, comparison);
         let (peer, options) =
-            (&destination.peer, DataOptions { depth, only: None, heals: result.repair });
+            (&destination.peer, DataOptions { depth, heals: result.repair, ..DataOptions::HEAL });
         let checked = exact::check_data(&self.catalog, bucket, subscription, peer, options);
         result.data = checked.boxed().await.map_err(|error| error.to_string())?;
         match &result.data {

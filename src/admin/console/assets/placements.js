@@ -97,7 +97,7 @@ const verify = (placement) => ask({
 function describeCopy(copy) {
   const agreement = copy.agreed_unix_ms ? `agreed as of ${moment(copy.agreed_unix_ms)}` : 'not compared yet';
   return h('div', null, copy.site, ' ', badge(copy.condition, TONES[copy.condition]), ' ',
-    copy.differences ? badge(`differs in ${counted(copy.differences, 'key')}`, 'bad') : agreement, copy.error && note(copy.error));
+    copy.differences ? badge(counted(copy.differences, 'difference'), 'bad') : agreement, copy.error && note(copy.error));
 }
 
 /** @type {(placement: Placement, describe: (copy: Copy) => string) => unknown} */

@@ -59,7 +59,7 @@ health_codes! {
             down. `quorate workers` on that node shows each backlog and the errors of the workers.";
     BucketCopyDiffers = "BUCKET_COPY_DIFFERS", Warning,
         meaning: "The last comparison of a bucket's copy with its home found keys that differ, \
-            although no change of them was in transit.",
+            although no change of them was in transit, or the copy has lost data.",
         action: "Run `quorate site verify` to list the keys. With `--repair`, the sites exchange \
             them, and the next comparison clears the finding.";
     BucketFailedOver = "BUCKET_FAILED_OVER", Warning,

@@ -121,7 +121,7 @@ impl Node {
                 affected.join(" and ")
             );
             let next = "bring back the nodes and disks that are down; 'quorate object list \
-                 --unreadable' lists the objects";
+                 --unreadable' lists the objects, which you must restore or delete if a disk is gone";
             findings.push(HealthCode::ObjectsUnreadable.finding(summary, next));
         }
         if counts.degraded > 0 {

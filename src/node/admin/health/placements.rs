@@ -31,7 +31,7 @@ impl Node {
                 ),
                 PlacementProblem::Differs => (
                     HealthCode::BucketCopyDiffers,
-                    "the last comparison found differences between the sites of these buckets",
+                    "a copy of these buckets has lost data, or differed in the last comparison",
                     "quorate site verify --repair",
                 ),
                 PlacementProblem::Conflicts => (

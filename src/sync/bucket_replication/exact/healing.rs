@@ -92,11 +92,14 @@ pub(crate) struct DataOptions {
     /// The only side to check, if any. The local bucket is the source.
     pub(crate) only: Option<DataSide>,
     pub(crate) heals: bool,
+    /// Whether the report omits the versions of which the local bucket has no record.
+    pub(crate) skips_absent: bool,
 }
 
 impl DataOptions {
     /// The options that heal the damage that the indexes of either side show.
-    pub(crate) const HEAL: Self = Self { depth: CheckDepth::Index, only: None, heals: true };
+    pub(crate) const HEAL: Self =
+        Self { depth: CheckDepth::Index, only: None, heals: true, skips_absent: false };
 }
 
 /// The transport to the local bucket, which grants the rights of the remote cluster.
@@ -171,7 +174,7 @@ pub(crate) async fn check_data(
         [(DataSide::Source, &local, &remote), (DataSide::Destination, &remote, &local)]
     {
         if options.only.is_none_or(|only| only == side) {
-            let search = Search { catalog, bucket, side, checked, other, heals: options.heals };
+            let search = Search { catalog, bucket, side, checked, other, options };
             search.run(query.clone(), &mut report).boxed().await?;
         }
     }
@@ -235,7 +238,7 @@ struct Search<'a> {
     side: DataSide,
     checked: &'a ExactPeer,
     other: &'a Arc<ExactPeer>,
-    heals: bool,
+    options: DataOptions,
 }
 
 impl Search<'_> {
@@ -256,7 +259,10 @@ impl Search<'_> {
             let results: Vec<_> =
                 stream::iter(attempts).buffered(CONCURRENT_BODIES).boxed().collect().await;
             for (body, result) in page.damaged.iter().zip(results) {
-                self.record(body, result, report);
+                let may_skip = self.options.skips_absent && result == Ok(false);
+                if !may_skip || self.catalog.has_record_of(self.bucket, body).boxed().await? {
+                    self.record(body, result, report);
+                }
             }
             let Some(next) = page.next else { return Ok(()) };
             query.cursor = next;
@@ -281,7 +287,7 @@ impl Search<'_> {
 
     /// Returns whether the version is no longer damaged.
     async fn heal(&self, body: &DamagedBody) -> Result<bool, ExactError> {
-        if !self.heals {
+        if !self.options.heals {
             return Ok(false);
         }
         let donor = Arc::new(Donor {

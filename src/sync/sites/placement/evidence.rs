@@ -21,6 +21,7 @@ use quorate_registry::BucketRecord;
 use quorate_registry::settings::{PlacementChange, Purpose, Subscription};
 
 use super::queries::{CHECK_DATA, FIND_DAMAGE, QUERY_TIMEOUT};
+use super::verify::Repair;
 use super::{PlacementError, Placements, SwitchKind};
 
 /// The time limit for a check that another site runs, which may read the whole bucket.
@@ -104,13 +105,21 @@ impl Placements {
             return Ok(None);
         }
         let query = CheckQuery { bucket: name.to_owned(), peer: to.to_owned(), options: HEAL_PEER };
-        Ok(match self.check_data_at(&home, &query).await? {
+        let report = self.check_data_at(&home, &query).await?;
+        let has_differed =
+            self.placed(name)?.1.verified.get(to).is_some_and(|it| it.differences > 0);
+        if has_differed {
+            // The former home inherits the recorded result, which may count damage that is now healed.
+            // A failure only leaves that result in place.
+            drop(self.verify_copy(name, to, Repair::Nothing, CheckDepth::Index).boxed().await);
+        }
+        Ok(match report {
             Some(report) => describe_unhealed(to, &report),
             None => (kind == SwitchKind::Move).then(|| OLDER_RELEASE.to_owned()),
         })
     }
 
-    /// Succeeds only if the home has every version of this site, and has read all of its data.
+    /// Succeeds only if the home has every version of this site, and has read all of their data.
     pub(super) async fn prove_redundant(&self, name: &str) -> Result<(), PlacementError> {
         // A lasting obstacle must not make the home read the whole bucket at every attempt.
         self.examine_home(name, &[CheckDepth::Index]).boxed().await?;
@@ -154,7 +163,7 @@ impl Placements {
         home: &str,
         depth: CheckDepth,
     ) -> Result<u64, PlacementError> {
-        let options = DataOptions { depth, ..HEAL_PEER };
+        let options = DataOptions { depth, skips_absent: true, ..HEAL_PEER };
         let query = CheckQuery { bucket: name.to_owned(), peer: home.to_owned(), options };
         let report = self.check_data_locally(query).await?;
         let report = report.ok_or_else(|| PlacementError::unavailable(OLDER_RELEASE))?;

@@ -154,7 +154,7 @@ pub enum PlacementProblem {
     HomeDown,
     /// A bucket's former home has not rejoined after a failover.
     FailedOver,
-    /// The last comparison of a bucket's copy found differences.
+    /// The last comparison of a bucket's copy found differences, or the copy has lost data.
     Differs,
     /// A site holds writes that were set aside.
     Conflicts,
@@ -291,13 +291,19 @@ impl Placements {
             let Some(placement) = bucket.settings.placement.as_deref() else { continue };
             let frozen_for =
                 placement.frozen.as_ref().map(|it| self.freeze_age(bucket.name.as_str(), it));
+            let is_damaged = |site: &String| {
+                self.monitor
+                    .report(site)
+                    .is_some_and(|it| it.damaged.contains_key(bucket.name.as_str()))
+            };
             let checks = [
                 (PlacementProblem::Frozen, frozen_for.is_some_and(|time| time >= LONG_FREEZE)),
                 (PlacementProblem::HomeDown, self.monitor.is_down(&placement.home, now)),
                 (PlacementProblem::FailedOver, !placement.failed.is_empty()),
                 (
                     PlacementProblem::Differs,
-                    placement.verified.values().any(|it| it.differences > 0),
+                    placement.verified.values().any(|it| it.differences > 0)
+                        || placement.copies.iter().any(is_damaged),
                 ),
             ];
             for (problem, _) in checks.into_iter().filter(|(_, applies)| *applies) {

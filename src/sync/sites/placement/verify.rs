@@ -191,7 +191,7 @@ impl Placements {
         if repair == Repair::BothWays && result.differing_keys > 0 {
             result.queued += self.compare_at(site, name, &home, repair).await?.queued;
         }
-        let options = DataOptions { depth, only: None, heals: repair != Repair::Nothing };
+        let options = DataOptions { depth, heals: repair != Repair::Nothing, ..DataOptions::HEAL };
         let query = CheckQuery { bucket: name.to_owned(), peer: site.to_owned(), options };
         result.data = self.check_data_at(&home, &query).await?;
         match &result.data {
