@@ -963,6 +963,14 @@ pub const NAMED: &[Bug] = &[
         "a deletion destroyed the backup",
     ),
     test(
+        ("hiding-version-is-extra", "A verification ignores which version is current at a backup."),
+        (
+            "strong",
+            "replicas::buckets::repair_withdraws_an_extra_version_that_hides_the_current_one",
+        ),
+        "the backup is stale",
+    ),
+    test(
         ("survivor-not-sent", "A version that is current again is not replicated again."),
         ("version_deletions", "undeleted_version_returns_to_a_backup_that_has_expired_it"),
         "the backup is stale",

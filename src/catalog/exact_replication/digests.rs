@@ -89,7 +89,7 @@ fn leaf_of(key: &Key) -> u16 {
 pub struct VersionCoordinate {
     /// The object key.
     pub key: Key,
-    name: VersionName,
+    pub(super) name: VersionName,
     is_null: bool,
 }
 

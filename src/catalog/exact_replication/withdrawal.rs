@@ -13,7 +13,9 @@ use crate::change_recorder::{ReplicaEffect, VersionNote};
 use crate::change_stamper::is_replicated;
 use crate::delivery_request::DeliveryRequest;
 use crate::error::CatalogError;
-use crate::rows::{ObjectRow, VersionId, VersionName, VersionRow, VersionState, Withdrawal};
+use crate::rows::{
+    ChangeSummary, ObjectRow, Outbox, VersionId, VersionName, VersionRow, VersionState, Withdrawal,
+};
 use crate::service::Catalog;
 use crate::versions::{VersionUpdate, version_row};
 use quorate_base::causality::HybridTime;
@@ -22,9 +24,10 @@ use quorate_base::types::Key;
 use quorate_cluster::membership::facts::VERIFIED_COPY_REVISION;
 use quorate_cluster::tables::ReadDetail;
 use quorate_registry::BucketRecord;
-use quorate_registry::settings::{EventKind, Purpose, ReplicationRule};
+use quorate_registry::settings::{EventKind, Purpose, ReplicationRule, SubscriptionId};
 
 use super::change::{ReplicaChange, ReplicaOutcome, SourceState};
+use super::digests::{VersionCoordinate, VersionStatus};
 use super::merge::Incoming;
 use super::outgoing::{VersionRows, deleted_in};
 use super::receiver::{ReplicaReceiver, Step};
@@ -83,6 +86,43 @@ impl Catalog {
         }))
     }
 
+    /// Returns whether `version` is newer than a current object that `rules` select.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond.
+    #[doc(hidden)]
+    pub async fn would_hide_current(
+        &self,
+        bucket: &BucketRecord,
+        version: &VersionCoordinate,
+        rules: &[ReplicationRule],
+    ) -> Result<bool, CatalogError> {
+        let survivor = self.read_survivor(bucket, (&version.key, version.name), rules).await?;
+        Ok(survivor.is_some_and(|it| it.was_hidden && it.selected.is_some()))
+    }
+
+    /// Queues the withdrawal of a version that only a target has. It writes no tombstone, so the version
+    /// can still be restored from that target.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond.
+    #[doc(hidden)]
+    pub async fn queue_withdrawal(
+        &self,
+        bucket: &BucketRecord,
+        version: &VersionCoordinate,
+        target: SubscriptionId,
+    ) -> Result<(), CatalogError> {
+        let context = self.coordinator.context();
+        let (id, times) = (Some(version.id()), (context.now(), context.clock.wall()));
+        let edit = move |outbox: &mut Outbox| {
+            outbox.push(times, vec![target], ChangeSummary::bare(EventKind::Existing, id));
+            true
+        };
+        let row = version_row(bucket, &version.key, version.name);
+        self.edit_outbox::<VersionRow>(bucket, &row, edit).await
+    }
+
     /// Completes the deletion or the withdrawal of a version, unless there is nothing to send.
     pub(super) async fn read_version_deletion(
         &self,
@@ -125,6 +165,26 @@ impl Incoming {
 }
 
 impl ReplicaReceiver<'_> {
+    /// Removes the digests of the withdrawn versions from `statuses`.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond.
+    #[doc(hidden)]
+    pub async fn omit_withdrawn(
+        &self,
+        versions: &[VersionCoordinate],
+        statuses: &mut [VersionStatus],
+    ) -> Result<(), CatalogError> {
+        for (version, status) in versions.iter().zip(statuses) {
+            let row = version_row(self.bucket, &version.key, version.name);
+            let row = self.catalog.read_row_of_version(self.bucket, &row).await?;
+            if row.is_some_and(|it| it.withdrawal().is_some()) {
+                status.digest = None;
+            }
+        }
+        Ok(())
+    }
+
     /// Makes a version that its source sends again survive its expiry at this backup. The backup's own
     /// sites and targets have the tombstone too, so overriding it here would not suffice.
     pub(super) async fn void_expiry(&self, incoming: &mut Incoming) -> Result<(), CatalogError> {

@@ -62,6 +62,33 @@ fn comparison_lists_the_differences_and_a_repair_removes_them() {
 }
 
 #[test]
+fn repair_withdraws_an_extra_version_that_hides_the_current_one() {
+    with_buckets(29, 3, |sites| async move {
+        sites.set_versioning(&[0, 1, 2], Versioning::Enabled).await;
+        replicate(&sites).await;
+        // The third bucket stands for a removed site.
+        let rule = ReplicationRule { enabled: true, ..<_>::default() };
+        sites.subscribe(2, vec![1], SubscriptionRules::Replication(vec![rule])).await;
+        for (site, text) in [(0, "good"), (2, "junk")] {
+            sites.at(site).put("k", text).await.unwrap();
+            sites.sleep(3).await;
+        }
+        assert_eq!(sites.at(1).text("k").await.as_deref(), Some("junk"));
+
+        let options = CompareOptions { repair: true, ..<_>::default() };
+        for expected in [DifferenceKind::Different, DifferenceKind::Extra] {
+            let found = sites.compare((0, 1), &options).await;
+            sites.sleep(15).await;
+
+            let kinds: Vec<_> = found.differences.iter().map(|it| it.kind).collect();
+            assert_eq!(kinds, [expected], "the backup is stale");
+            assert_eq!(sites.at(1).text("k").await.as_deref(), Some("good"));
+        }
+        assert_eq!(texts(&sites.at(1).snapshot().await), ["junk", "good"]);
+    });
+}
+
+#[test]
 fn repair_restores_a_version_that_was_deleted_at_the_destination() {
     with_buckets(21, 2, |sites| async move {
         sites.set_versioning(&[0, 1], Versioning::Enabled).await;

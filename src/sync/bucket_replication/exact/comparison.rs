@@ -11,7 +11,7 @@
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
-use futures_util::future::try_join;
+use futures_util::future::{try_join, try_join_all};
 
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
@@ -52,7 +52,7 @@ pub enum DifferenceKind {
     Missing,
     /// Only the peer has the version.
     Extra,
-    /// The ETag, the size, the date or the metadata differs.
+    /// The ETag, the size, the date or the metadata differs, or an extra version hides the current one.
     Different,
 }
 
@@ -208,6 +208,14 @@ struct Listing {
     buffered: VecDeque<VersionDigest>,
 }
 
+/// Returns the versions whose flag is set.
+fn selected(
+    versions: &[VersionCoordinate],
+    flags: impl Iterator<Item = bool>,
+) -> Vec<VersionCoordinate> {
+    versions.iter().zip(flags).filter(|(_, flag)| *flag).map(|(it, _)| it.clone()).collect()
+}
+
 struct Comparer<'a> {
     catalog: &'a Catalog,
     bucket: &'a BucketRecord,
@@ -232,7 +240,7 @@ impl Comparer<'_> {
     fn inspection(&self, versions: Vec<VersionCoordinate>) -> Request {
         let scope = self.scope.clone();
         match self.subject {
-            Subject::Objects => Request::Inspect { scope, versions },
+            Subject::Objects => Request::Inspect { scope, versions, omits_withdrawn: false },
             Subject::Entries => Request::InspectEntries { scope, entries: versions },
         }
     }
@@ -327,6 +335,48 @@ impl Comparer<'_> {
         Ok(Box::pin(self.catalog.version_statuses(bucket, &self.scope, versions, &ids)).await?)
     }
 
+    async fn remote_statuses(
+        &self,
+        request: &Request,
+        count: usize,
+    ) -> Result<Vec<VersionStatus>, ExactError> {
+        match self.peer.call(self.catalog, request, None).await? {
+            Reply::Inspected(statuses) if statuses.len() == count => Ok(statuses),
+            _ => Err(ExactError::invalid_response()),
+        }
+    }
+
+    /// Returns the suspects that only a backup has, and that hide the source's current object there.
+    async fn hiding_versions(
+        &self,
+        suspects: &[VersionCoordinate],
+        local: &[VersionStatus],
+    ) -> Result<Vec<VersionCoordinate>, ExactError> {
+        let Some(rules) = &self.scope.rules else { return Ok(Vec::new()) };
+        let settings = &self.bucket.settings;
+        // Such a version may still arrive from the home or from a failed site.
+        let is_complete = settings.is_home()
+            && settings.placement.as_deref().is_none_or(|it| it.failed.is_empty());
+        let has_versions = self.bucket.is_versioned() && self.subject == Subject::Objects;
+        if !is_complete || !has_versions || has_bug("hiding-version-is-extra") {
+            return Ok(Vec::new());
+        }
+        let absent = selected(suspects, local.iter().map(|it| it.digest.is_none()));
+        let reads: Vec<_> = absent
+            .iter()
+            .map(|it| Box::pin(self.catalog.would_hide_current(self.bucket, it, rules)))
+            .collect();
+        let are_newer = try_join_all(reads).await?;
+        let newer = selected(&absent, are_newer.into_iter());
+        if newer.is_empty() {
+            return Ok(newer);
+        }
+        let (scope, versions) = (self.scope.clone(), newer.clone());
+        let request = Request::Inspect { scope, versions, omits_withdrawn: true };
+        let remote = self.remote_statuses(&request, newer.len()).await?;
+        Ok(selected(&newer, remote.iter().map(|it| it.digest.is_some())))
+    }
+
     /// Reads the suspects again. The local side is read before and after the peer, so that a write
     /// that is delivered between two reads does not appear as a difference.
     async fn confirm(
@@ -336,10 +386,8 @@ impl Comparer<'_> {
     ) -> Result<(), ExactError> {
         let before = self.local_statuses(&suspects).await?;
         let request = self.inspection(suspects.clone());
-        let remote = match self.peer.call(self.catalog, &request, None).await? {
-            Reply::Inspected(statuses) if statuses.len() == suspects.len() => statuses,
-            _ => return Err(ExactError::invalid_response()),
-        };
+        let remote = self.remote_statuses(&request, suspects.len()).await?;
+        let hiding = Box::pin(self.hiding_versions(&suspects, &before)).await?;
         let after = self.local_statuses(&suspects).await?;
         let statuses = before.into_iter().zip(remote).zip(after);
         for (suspect, ((ours, theirs), after)) in suspects.into_iter().zip(statuses) {
@@ -350,9 +398,13 @@ impl Comparer<'_> {
                     continue;
                 }
                 (_, None) => DifferenceKind::Missing,
-                (None, _) => DifferenceKind::Extra,
+                (None, _) if !hiding.contains(&suspect) => DifferenceKind::Extra,
                 _ => DifferenceKind::Different,
             };
+            if self.options.repair && self.peer.can_withdraw() && hiding.contains(&suspect) {
+                let id = self.subscription.id;
+                Box::pin(self.catalog.queue_withdrawal(self.bucket, &suspect, id)).await?;
+            }
             let is_version = self.bucket.is_versioned() && self.subject == Subject::Objects;
             let version = is_version.then(|| suspect.id());
             self.record(Difference { key: suspect.key, version, kind }, tally).await?;

@@ -55,7 +55,13 @@ pub(super) enum Request {
     /// Scans a bounded part of the bucket.
     Digest(DigestQuery),
     /// Reads the current state of single versions.
-    Inspect { scope: DigestScope, versions: Vec<VersionCoordinate> },
+    Inspect {
+        scope: DigestScope,
+        versions: Vec<VersionCoordinate>,
+        /// Whether withdrawn versions count as absent. An older release has none.
+        #[serde(default)]
+        omits_withdrawn: bool,
+    },
     /// Merges the key-value entry whose state of `length` bytes follows the message.
     ApplyEntry { key: Key, ticket: HybridTime, is_deletion: bool, is_encrypted: bool, length: u64 },
     /// Works like `Digest` for key-value entries.

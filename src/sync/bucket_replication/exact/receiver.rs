@@ -205,8 +205,12 @@ async fn handle(
             Reply::Done
         }
         Request::Digest(query) => Box::pin(receiver.serve_digests(&query)).await?.into(),
-        Request::Inspect { scope, versions } => {
-            Reply::Inspected(Box::pin(receiver.serve_statuses(&scope, &versions)).await?)
+        Request::Inspect { scope, versions, omits_withdrawn } => {
+            let mut statuses = Box::pin(receiver.serve_statuses(&scope, &versions)).await?;
+            if omits_withdrawn {
+                Box::pin(receiver.omit_withdrawn(&versions, &mut statuses)).await?;
+            }
+            Reply::Inspected(statuses)
         }
     })
 }
