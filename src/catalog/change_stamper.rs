@@ -7,7 +7,7 @@ use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ChangeSource, EventKind, Purpose};
 
 use super::rows::{
-    ChangeStamp, ObjectRow, Outbox, Stamps, StoredObject, VersionName, VersionRow, VersionState,
+    ChangeStamp, ChangeSummary, ObjectRow, Outbox, Stamps, StoredObject, VersionName, VersionRow, VersionState,
 };
 use super::service::Catalog;
 
@@ -23,12 +23,12 @@ pub(super) fn term_of(bucket: &BucketRecord) -> u64 {
     placement.filter(|_| !is_planted(Mutation::StampWithoutTerm)).map_or(0, |it| it.term)
 }
 
-/// Returns the local term if a change of `kind` is a repair by a home that awaits no failed site. A
+/// Returns the local term if `change` is a repair by a home that awaits no failed site. A
 /// write of an earlier term that such a home lacks comes from a site that was removed.
-pub(super) fn settled_term(bucket: &BucketRecord, kind: EventKind) -> Option<u64> {
+pub(super) fn settled_term(bucket: &BucketRecord, change: &ChangeSummary) -> Option<u64> {
     let placement = bucket.settings.placement.as_deref()?;
     let is_settled = bucket.settings.is_home() && placement.failed.is_empty();
-    (kind == EventKind::Existing && is_settled).then_some(placement.term)
+    (change.is_repair() && is_settled).then_some(placement.term)
 }
 
 /// The source of one write's stamp.

@@ -39,7 +39,7 @@ pub(super) enum ReplicationCommand {
         #[arg(long, value_name = "NAME")]
         target: Option<String>,
         /// Queue the objects that are missing or different at a destination, and heal unreadable data on
-        /// both sides; deletes nothing
+        /// both sides; replaces differing unversioned objects there, even with older ones
         #[arg(long)]
         repair: bool,
         /// Read all data on both sides against its checksums, working at most half of the time

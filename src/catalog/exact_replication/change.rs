@@ -120,7 +120,7 @@ impl ReplicaChange {
             stamps: Stamps::default(),
             state: SourceState::Deleted,
             origin: bucket.settings.placement.as_ref().map(|_| bucket.created.0),
-            settled_term: settled_term(bucket, summary.kind),
+            settled_term: settled_term(bucket, summary),
             null_term: None,
             is_relayed: summary.relayed_from().is_some(),
             withdrawal: None,

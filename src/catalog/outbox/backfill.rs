@@ -4,6 +4,7 @@ use crate::error::CatalogError;
 use crate::row_keys::object_row;
 use crate::rows::{ChangeSummary, ObjectRow, Outbox, VersionId};
 use crate::service::Catalog;
+use crate::write_context::Requester;
 use quorate_base::types::Key;
 use quorate_registry::BucketRecord;
 use quorate_registry::settings::{EventKind, Purpose, SubscriptionId};
@@ -32,12 +33,41 @@ impl Catalog {
         subscription: SubscriptionId,
         versions: &[Option<VersionId>],
     ) -> Result<(), CatalogError> {
+        self.queue_versions(bucket, key, subscription, versions, None).await
+    }
+
+    /// Works like [`Catalog::queue_existing`] for an operator's repair, which can also replace the later
+    /// write of a removed site.
+    ///
+    /// # Errors
+    /// Returns an error if too few replicas respond or the bucket has changed.
+    #[doc(hidden)]
+    pub async fn queue_repair(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        subscription: SubscriptionId,
+        versions: &[Option<VersionId>],
+    ) -> Result<(), CatalogError> {
+        let requester = Some(ChangeSummary::repairer());
+        self.queue_versions(bucket, key, subscription, versions, requester).await
+    }
+
+    async fn queue_versions(
+        &self,
+        bucket: &BucketRecord,
+        key: &Key,
+        subscription: SubscriptionId,
+        versions: &[Option<VersionId>],
+        requester: Option<Requester>,
+    ) -> Result<(), CatalogError> {
         let (row, context) = (object_row(bucket, key), self.coordinator.context());
         let follows_rules =
             bucket.settings.subscriptions.of(Purpose::Replication).any(|it| it.id == subscription);
         for versions in versions.chunks(VERSIONS_PER_ROUND) {
             Box::pin(self.move_to_overflow(bucket, key)).await?;
             let (versions, times) = (versions.to_vec(), (context.now(), context.clock.wall()));
+            let requester = requester.clone();
             let edit = move |outbox: &mut Outbox| {
                 // A new entry would supersede the deletion, which only its own entry replicates.
                 let has_deletion = follows_rules && ends_with_deletion(outbox, subscription);
@@ -48,7 +78,8 @@ impl Catalog {
                     outbox.coalesce(subscription);
                 }
                 for version in &versions {
-                    let summary = ChangeSummary::bare(EventKind::Existing, *version);
+                    let mut summary = ChangeSummary::bare(EventKind::Existing, *version);
+                    summary.requester.clone_from(&requester);
                     outbox.push(times, vec![subscription], summary);
                 }
                 true

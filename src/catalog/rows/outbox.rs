@@ -35,6 +35,8 @@ const FAILURES_MAX: usize = 16;
 
 /// The prefix of the principal of a change that another site sent. The site's name follows it.
 const SITE_PRINCIPAL: &str = "site:";
+/// The principal of the changes that a verification has queued.
+const REPAIR_PRINCIPAL: &str = "repair";
 
 /// The description of one change to an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +63,16 @@ pub struct ChangeSummary {
 }
 
 impl ChangeSummary {
+    /// Returns the requester that distinguishes an operator's repair from a backfill.
+    pub(crate) fn repairer() -> Requester {
+        Requester { principal: REPAIR_PRINCIPAL.to_owned(), ..Requester::default() }
+    }
+
+    pub(crate) fn is_repair(&self) -> bool {
+        self.kind == EventKind::Existing
+            && self.requester.as_ref().is_some_and(|it| it.principal == REPAIR_PRINCIPAL)
+    }
+
     /// Records that the change was received from `site`.
     pub(crate) fn set_relayed_from(&mut self, site: &str) {
         self.requester = Some(Requester {

@@ -6,6 +6,8 @@ use futures_util::future::try_join_all;
 
 use crate::error::CatalogError;
 use crate::row_keys::register_row;
+use crate::rows::ChangeSummary;
+use crate::write_context::Requester;
 use quorate_base::codec::{encode_message, murmur128};
 use quorate_base::env::UnixMillis;
 use quorate_base::types::Key;
@@ -47,7 +49,7 @@ fn digest_of(
 }
 
 impl KvStore<'_> {
-    /// Queues the current state of an entry for a subscription. Clients see no change.
+    /// Queues the current state of an entry for a subscription, as a repair. Clients see no change.
     ///
     /// # Errors
     /// Returns an error if too few replicas respond.
@@ -58,7 +60,7 @@ impl KvStore<'_> {
         key: &Key,
         id: SubscriptionId,
     ) -> Result<(), CatalogError> {
-        self.queue_at((bucket, key), id, Level::Strict).await
+        self.queue_at((bucket, key), id, Level::Strict, Some(ChangeSummary::repairer())).await
     }
 
     async fn queue_at(
@@ -66,6 +68,7 @@ impl KvStore<'_> {
         (bucket, key): KeyInBucket<'_>,
         id: SubscriptionId,
         sibling_level: Level,
+        requester: Option<Requester>,
     ) -> Result<(), CatalogError> {
         let EntrySnapshot { record, begun } =
             Box::pin(self.read_snapshot_at((bucket, key), sibling_level)).await?;
@@ -77,6 +80,7 @@ impl KvStore<'_> {
             KeyRecord::Register(_) => {
                 let mut recorder = self.register_recorder((bucket, key), &ChangeSource::Client);
                 recorder.subscribers = vec![id];
+                recorder.requester = requester.map(Box::new);
                 let build = move |current: Option<&RegisterRow>, _: &Bytes| {
                     let record = current.and_then(|row| recorder.record_existing(row));
                     record.map(|record| NewRow { record, inline: Bytes::new() }).ok_or(())
@@ -111,7 +115,7 @@ impl KvStore<'_> {
             let writes: Vec<_> = batch
                 .iter()
                 .map(|(key, _)| {
-                    self.queue_at((bucket, key), subscription.id, sibling_level).boxed()
+                    self.queue_at((bucket, key), subscription.id, sibling_level, None).boxed()
                 })
                 .collect();
             try_join_all(writes).await?;

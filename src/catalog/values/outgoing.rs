@@ -270,7 +270,7 @@ impl EntryDelivery<'_> {
             },
             kind: change.summary.kind,
             bucket_created: self.bucket.created,
-            settled_term: settled_term(self.bucket, change.summary.kind),
+            settled_term: settled_term(self.bucket, &change.summary),
         })
     }
 }

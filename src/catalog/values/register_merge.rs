@@ -9,6 +9,7 @@
 
 use crate::change_stamper::term_of;
 use crate::rows::{ChangeStamp, ChangeSummary, OutboxRow as _};
+use crate::write_context::Requester;
 use quorate_base::causality::HybridTime;
 use quorate_base::env::UnixMillis;
 use quorate_base::env::mutation::has_bug;
@@ -36,6 +37,7 @@ pub(super) fn register_to_change<'a>(
 pub(super) struct RegisterRecorder {
     bucket: (BucketId, u64),
     pub(super) subscribers: Vec<SubscriptionId>,
+    pub(super) requester: Option<Box<Requester>>,
     /// The stamp of a local write, unless the replaced state has a greater one.
     floor: ChangeStamp,
     now: UnixMillis,
@@ -55,6 +57,7 @@ impl KvStore<'_> {
         RegisterRecorder {
             bucket: (name.0.id, name.0.epoch),
             subscribers,
+            requester: None,
             floor: ChangeStamp { term: term_of(name.0), time: context.now(), salt },
             now: context.clock.wall(),
             is_expiry: *source == ChangeSource::Lifecycle && !has_bug("register-expiry-is-a-write"),
@@ -167,7 +170,7 @@ impl RegisterRecorder {
             outbox.push(
                 (self.floor.time, self.now),
                 self.subscribers.clone(),
-                ChangeSummary::bare(kind, None),
+                ChangeSummary { requester: self.requester.as_deref().cloned(), ..ChangeSummary::bare(kind, None) },
             );
         }
         RegisterRow {
@@ -190,6 +193,7 @@ mod tests {
         let recorder = RegisterRecorder {
             bucket: (BucketId::from_bytes([1; 16]), 1),
             subscribers: Vec::new(),
+            requester: None,
             floor: ChangeStamp::default(),
             now: UnixMillis(0),
             is_expiry: false,

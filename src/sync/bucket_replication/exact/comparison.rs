@@ -418,7 +418,7 @@ impl Comparer<'_> {
             let (id, versions) = (self.subscription.id, [difference.version]);
             match self.subject {
                 Subject::Objects => {
-                    Box::pin(self.catalog.queue_existing(self.bucket, key, id, &versions)).await?;
+                    Box::pin(self.catalog.queue_repair(self.bucket, key, id, &versions)).await?;
                 }
                 Subject::Entries => {
                     Box::pin(self.catalog.kv().queue_entry(self.bucket, key, id)).await?;

@@ -287,6 +287,13 @@ fn site_outage_postpones_only_deletions_at_the_backup() {
     });
 }
 
+/// Waits for the pending deliveries, and returns the backup's text of the object `key`.
+async fn await_backup(all: &Deployment, north: &Site) -> Result<String> {
+    sleep(all, 15).await;
+    let response = north.client(0).s3("replica", S3Request::new(Method::GET, "key")).await?;
+    Ok(String::from_utf8(response.body.to_vec())?)
+}
+
 #[test]
 fn repair_replaces_a_removed_homes_write() {
     with_copies(async |all, [east, west, north]| {
@@ -299,20 +306,19 @@ fn repair_replaces_a_removed_homes_write() {
         put(east, "key", "unseen").await?;
         sleep(all, 10).await;
 
-        // Until its removal, the failed home can still deliver its write.
-        for (is_removed, expected) in [(false, "unseen"), (true, "kept")] {
-            if is_removed {
-                remove(east, west).await?;
-            }
-            let (node, key) = (west.node()?, Key::new("key".to_owned())?);
-            let bucket = node.registry().bucket(BUCKET).unwrap();
-            let id = bucket.settings.subscriptions.find(Purpose::Replication, "backup").unwrap().id;
-            Box::pin(node.catalog.queue_existing(&bucket, &key, id, &[None])).await?;
-            sleep(all, 10).await;
+        let (node, key) = (west.node()?, Key::new("key".to_owned())?);
+        let bucket = node.registry().bucket(BUCKET).unwrap();
+        let id = bucket.settings.subscriptions.find(Purpose::Replication, "backup").unwrap().id;
+        Box::pin(node.catalog.queue_repair(&bucket, &key, id, &[None])).await?;
+        assert_eq!(await_backup(all, north).await?, "unseen", "the failed home can still return");
 
-            let backup = north.client(0).s3("replica", S3Request::new(Method::GET, "key")).await?;
-            assert_eq!(backup.body, expected, "the backup has the wrong object");
-        }
+        remove(east, west).await?;
+        let bucket = node.registry().bucket(BUCKET).unwrap();
+        Box::pin(node.catalog.queue_existing(&bucket, &key, id, &[None])).await?;
+        assert_eq!(await_backup(all, north).await?, "unseen", "a backfill replaces the only copy");
+
+        Box::pin(node.catalog.queue_repair(&bucket, &key, id, &[None])).await?;
+        assert_eq!(await_backup(all, north).await?, "kept", "the backup has the wrong object");
         Ok(())
     });
 }
