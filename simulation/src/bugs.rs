@@ -469,6 +469,11 @@ pub const NAMED: &[Bug] = &[
         "the backup has the wrong object",
     ),
     test(
+        ("removal-notice-ignored", "A site ignores that a target reports its removal."),
+        ("strong", "site_registry::control_plane::authority::backup_stops_a_removed_home"),
+        "a removed site overwrites the backup",
+    ),
+    test(
         ("isolated-site-deletes-backup", "A site that may be removed deletes at targets."),
         (
             "strong",

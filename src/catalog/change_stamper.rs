@@ -7,7 +7,8 @@ use quorate_registry::BucketRecord;
 use quorate_registry::settings::{ChangeSource, EventKind, Purpose};
 
 use super::rows::{
-    ChangeStamp, ChangeSummary, ObjectRow, Outbox, Stamps, StoredObject, VersionName, VersionRow, VersionState,
+    ChangeStamp, ChangeSummary, ObjectRow, Outbox, Stamps, StoredObject, VersionName, VersionRow,
+    VersionState,
 };
 use super::service::Catalog;
 

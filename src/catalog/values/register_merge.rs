@@ -170,7 +170,10 @@ impl RegisterRecorder {
             outbox.push(
                 (self.floor.time, self.now),
                 self.subscribers.clone(),
-                ChangeSummary { requester: self.requester.as_deref().cloned(), ..ChangeSummary::bare(kind, None) },
+                ChangeSummary {
+                    requester: self.requester.as_deref().cloned(),
+                    ..ChangeSummary::bare(kind, None)
+                },
             );
         }
         RegisterRow {

@@ -4,7 +4,7 @@
 //! applies to pending changes too.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -24,7 +24,8 @@ use quorate_registry::{BucketRecord, RegistryError, Target};
 
 use super::entry_coverage::EntryCoverage;
 use super::exact::{
-    EntryObstacle, ExactError, ExactPeer, SentEntry, probe_entries, send_change, send_entry,
+    EntryObstacle, ExactError, ExactPeer, Removals, SentEntry, exchange_notices, probe_entries,
+    send_change, send_entry,
 };
 use super::plain::{Experience, OpenUploads, PlainDelivery, PlainError, existing};
 use super::plain_copies::PlainCopies;
@@ -60,6 +61,8 @@ pub struct Replicator {
     destinations: Mutex<BTreeMap<String, Arc<Destination>>>,
     uploads: OpenUploads,
     pub(super) verifications: Verifications,
+    /// The node's handle on the sites, which belongs to a higher layer.
+    pub(crate) removals: OnceLock<Box<dyn Removals>>,
 }
 
 impl Replicator {
@@ -67,7 +70,7 @@ impl Replicator {
     #[must_use]
     pub fn new(catalog: Catalog, connector: Arc<dyn Connector>) -> Self {
         let (destinations, uploads, verifications) = Default::default();
-        Self { catalog, connector, destinations, uploads, verifications }
+        Self { catalog, connector, destinations, uploads, verifications, removals: OnceLock::new() }
     }
 
     /// Returns the clients for the target of `subscription`, and the protocol to use. The error is a
@@ -99,6 +102,9 @@ impl Replicator {
             (Err(error), _) => return Err(error.to_string()),
         };
         *destination.support.lock() = support;
+        if let Some(removals) = self.removals.get() {
+            exchange_notices(&self.catalog, &destination.peer, &**removals).await?;
+        }
         if !is_exact {
             return Ok((destination, ReplicationMode::Plain));
         }

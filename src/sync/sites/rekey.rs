@@ -13,6 +13,9 @@
 
 use std::sync::Arc;
 
+use ring::hmac;
+
+use crate::bucket_replication::exact::{RemovalNotice, Removals};
 use quorate_base::codec::{decode_message, encode_message};
 use quorate_base::env::mutation::has_bug;
 
@@ -27,6 +30,28 @@ pub(super) const FORMER_KEYS_DOCUMENT: &str = "local/site-keys";
 
 /// The response to [`STATUS_ROUTE`].
 pub(super) type StatusReply = (Arc<SiteList>, SyncStatus);
+
+fn removal_notice(key: &SiteKey, site: &str) -> RemovalNotice {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, key.0.as_bytes());
+    let tag = hmac::sign(&key, format!("removal notice for {site}").as_bytes());
+    tag.as_ref().iter().take(8).fold(0, |notice, byte| (notice << 8) | u64::from(*byte))
+}
+
+/// A removed site has only a former key. A later site with the same name has a newer one.
+impl Removals for Sites {
+    fn own_notice(&self) -> Option<RemovalNotice> {
+        self.membership().ok().map(|own| removal_notice(&own.list.key, &own.local))
+    }
+
+    fn notices(&self) -> Vec<RemovalNotice> {
+        let Some(list) = self.list() else { return Vec::new() };
+        let (keys, mut notices) = (self.former_keys(), Vec::new());
+        for key in keys.iter().filter(|key| **key != list.key) {
+            notices.extend(list.removed.iter().map(|site| removal_notice(key, site)));
+        }
+        notices
+    }
+}
 
 impl Sites {
     pub(super) fn former_keys(&self) -> Arc<Vec<SiteKey>> {

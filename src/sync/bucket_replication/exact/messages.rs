@@ -14,6 +14,7 @@ use quorate_catalog::{
 use quorate_registry::settings::KvMode;
 
 use super::frame::RequestKind;
+use super::removals::RemovalNotice;
 
 /// The location of the data that belongs to a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,6 +71,8 @@ pub(super) enum Request {
     InspectEntries { scope: DigestScope, entries: Vec<VersionCoordinate> },
     /// Finds or heals unreadable data.
     Data(DataRequest),
+    /// Stores notices for removed sites. It is sent only to a receiver that reports its notices.
+    Removals(Vec<RemovalNotice>),
 }
 
 impl Request {
@@ -88,7 +91,7 @@ impl Request {
     /// Returns the kind of the request, which determines the permission that it needs.
     pub(super) fn kind(&self) -> RequestKind {
         match self {
-            Self::Hello => RequestKind::Hello,
+            Self::Hello | Self::Removals(_) => RequestKind::Hello,
             Self::Data(DataRequest::Check(_) | DataRequest::Fetch { .. }) => RequestKind::Compare,
             Self::Data(DataRequest::Stage { .. } | DataRequest::Heal { .. }) => RequestKind::Object,
             Self::ApplyEntry { is_deletion: true, .. } => RequestKind::Delete,
@@ -115,6 +118,7 @@ impl Request {
                 Some(&body.key)
             }
             Self::Hello
+            | Self::Removals(_)
             | Self::Data(_)
             | Self::Digest(_)
             | Self::Inspect { .. }
@@ -177,5 +181,8 @@ pub(super) struct Response {
     /// serve a [`DataRequest`].
     #[serde(default)]
     pub(super) damaged: Option<u64>,
+    /// The notices for removed sites, if the receiver is a replication target that can store them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) removals: Option<Vec<RemovalNotice>>,
     pub(super) reply: Reply,
 }

@@ -27,6 +27,7 @@ mod healing;
 mod messages;
 mod peer;
 mod receiver;
+mod removals;
 mod s3_transport;
 mod sender;
 
@@ -42,5 +43,6 @@ pub use quorate_catalog::{ReplicaRights, ReplicaSender};
 pub use receiver::{
     EntryAccess, ExactResponse, SenderAccess, receive, receive_with_access, receive_with_entries,
 };
+pub(crate) use removals::{RemovalNotice, Removals, exchange_notices};
 pub use s3_transport::{QUERY_PARAMETER, SUPPORT_HEADER};
 pub use sender::{Sent, send_change};

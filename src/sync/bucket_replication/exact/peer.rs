@@ -17,6 +17,7 @@ use quorate_registry::settings::KvMode;
 use super::entries::EntryObstacle;
 use super::frame::{Data, RequestToken, decode_response, encode_request};
 use super::messages::{Reply, Request};
+use super::removals::RemovalNotice;
 
 /// The maximum size of a response in bytes, which a transport must enforce.
 pub const RESPONSE_BYTES_MAX: usize = 4 << 20;
@@ -116,13 +117,19 @@ pub struct ExactPeer {
     pub(super) transport: Arc<dyn ExactTransport>,
     pub(super) chunk_bytes: u64,
     session: Mutex<Option<Session>>,
+    removals: Mutex<Option<Vec<RemovalNotice>>>,
 }
 
 impl ExactPeer {
     /// Creates a handle on the bucket that `transport` reaches.
     #[must_use]
     pub fn new(transport: Arc<dyn ExactTransport>) -> Self {
-        Self { transport, chunk_bytes: CHUNK_BYTES, session: Mutex::default() }
+        Self {
+            transport,
+            chunk_bytes: CHUNK_BYTES,
+            session: Mutex::default(),
+            removals: Mutex::default(),
+        }
     }
 
     /// Sets the size above which an object is sent in resumable chunks. The default is 32 MiB.
@@ -180,6 +187,11 @@ impl ExactPeer {
         self.session.lock().as_ref()?.damaged
     }
 
+    /// Returns the notices in the latest response, unless the peer cannot store any.
+    pub(super) fn removal_notices(&self) -> Option<Vec<RemovalNotice>> {
+        self.removals.lock().clone()
+    }
+
     async fn session(&self, catalog: &Catalog) -> Result<Session, ExactError> {
         let now = catalog.coordinator().context().clock.monotonic();
         let cached = *self.session.lock();
@@ -202,6 +214,7 @@ impl ExactPeer {
         let request = ExactRequest { token, key: request.key().cloned(), length, body };
         let body = self.transport.exchange(request).await?;
         let response = decode_response(&body).ok_or_else(ExactError::invalid_response)?;
+        *self.removals.lock() = response.removals;
         *self.session.lock() = Some(Session {
             info: PeerInfo { is_versioned: response.is_versioned },
             kv: response.kv,

@@ -20,6 +20,7 @@ use quorate_registry::settings::ChangeSource;
 
 use super::frame::{FrameReader, RequestToken, encode_response};
 use super::messages::{DataLocation, DataRequest, Reply, Request, Response};
+use super::removals;
 use super::sender::EAGER_BYTES_MAX;
 
 static RECEIVED: LazyLock<IntCounterVec> = LazyLock::new(|| {
@@ -122,7 +123,12 @@ pub async fn receive_with_access(
     let can_withdraw = catalog.supports_withdrawals();
     let damaged = catalog.supports_data_checks().then(|| catalog.damaged_versions(bucket.id));
     let kv = catalog.kv().supports_replication().then_some(bucket.settings.kv);
+    let removals = match sender.sender {
+        ReplicaSender::Bucket(_) => removals::stored(catalog, bucket),
+        ReplicaSender::Site(_) => None,
+    };
     match encode_response(&Response {
+        removals,
         ticket,
         kv,
         can_withdraw,
@@ -168,6 +174,12 @@ async fn handle(
     let receiver = catalog.replica_receiver(bucket, sender)?;
     Ok(match request {
         Request::Hello => Reply::Done,
+        Request::Removals(notices) => {
+            Box::pin(removals::store(catalog, bucket, notices))
+                .await
+                .map_err(CatalogError::from)?;
+            Reply::Done
+        }
         Request::Data(request) => Box::pin(handle_data(&receiver, request, may_read, body)).await?,
         Request::ApplyEntry { .. } | Request::DigestEntries(_) | Request::InspectEntries { .. }
             if access == EntryAccess::Denied =>

@@ -11,7 +11,9 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 
 use crate::bucket_replication::Replicator;
-use crate::bucket_replication::exact::{DataOptions, DataReport, DataSide};
+use crate::bucket_replication::exact::{
+    DataOptions, DataReport, DataSide, RemovalNotice, Removals as _,
+};
 use quorate_base::env::{Monotonic, NextStep, Step, Worker};
 use quorate_base::types::{BucketId, ExponentialBackoff};
 use quorate_registry::BucketRecord;
@@ -43,15 +45,24 @@ struct Healer {
     placements: Arc<Placements>,
     replicator: Arc<Replicator>,
     schedules: BTreeMap<(BucketId, SubscriptionId), Schedule>,
+    /// The notices for removed sites at the previous step.
+    notices: Vec<RemovalNotice>,
 }
 
 impl Placements {
     /// Returns the worker that heals unreadable data. It also runs in a cluster that is not a site.
+    /// From this call on, `replicator` exchanges the removals of sites with its targets.
     #[doc(hidden)]
     #[must_use]
     pub fn healing_worker(self: &Arc<Self>, replicator: Arc<Replicator>) -> Worker {
+        replicator.removals.get_or_init(|| Box::new(self.sites.clone()));
         let step: Step<Healer> = |healer| healer.step().map(Some).boxed();
-        let healer = Healer { placements: Arc::clone(self), replicator, schedules: <_>::default() };
+        let healer = Healer {
+            placements: Arc::clone(self),
+            replicator,
+            schedules: <_>::default(),
+            notices: Vec::new(),
+        };
         Worker::new("data healing", NextStep::after(INTERVAL), healer, step)
     }
 }
@@ -66,6 +77,10 @@ impl Healer {
             return NextStep::after(INTERVAL);
         }
         self.replicator.publish_problems(&registry.subscribed_buckets());
+        // A visit passes a removal on to a target, even if the bucket receives no writes.
+        let notices = placements.sites.notices();
+        let has_removal = notices != self.notices;
+        self.notices = notices;
         for bucket in registry.subscribed_buckets() {
             let all = bucket.settings.subscriptions.iter();
             let subscriptions: Vec<&Subscription> = all
@@ -77,7 +92,7 @@ impl Healer {
                 let (id, due) = ((bucket.id, subscription.id), clock.monotonic() + DELAYS.first());
                 let fresh = Schedule { due, search_due: due, damaged: 0, futile: 0, error: None };
                 let mut schedule = earlier.remove(&id).unwrap_or(fresh);
-                if clock.monotonic() >= schedule.due {
+                if has_removal || clock.monotonic() >= schedule.due {
                     self.visit(&bucket, subscription, &mut schedule).boxed().await;
                 }
                 self.schedules.insert(id, schedule);

@@ -196,6 +196,8 @@ fn removed_site_does_not_empty_the_backup() {
         sleep(all, 5).await;
         all.internet.cut("east", "west");
         all.internet.cut("west", "east");
+        // The backup must not pass the removal on.
+        all.internet.cut("east", "north");
         remove(west, east).await?;
         sleep(all, 5).await;
 
@@ -292,6 +294,32 @@ async fn await_backup(all: &Deployment, north: &Site) -> Result<String> {
     sleep(all, 15).await;
     let response = north.client(0).s3("replica", S3Request::new(Method::GET, "key")).await?;
     Ok(String::from_utf8(response.body.to_vec())?)
+}
+
+#[test]
+fn backup_stops_a_removed_home() {
+    with_copies(async |all, [east, west, north]| {
+        Box::pin(back_up(all, east, north)).await?;
+        put(east, "key", "kept").await?;
+        sleep(all, 10).await;
+        all.internet.cut("east", "west");
+        all.internet.cut("west", "east");
+        fail_over(east, west).await?;
+        remove(east, west).await?;
+        sleep(all, 10).await;
+
+        put(east, "key", "junk").await?;
+        assert_eq!(await_backup(all, north).await?, "kept", "a removed site overwrites the backup");
+        for site in [east, north] {
+            site.kill();
+            site.start();
+        }
+        assert_eq!(await_backup(all, north).await?, "kept", "a restart loses the notice");
+
+        put(west, "key", "new").await?;
+        assert_eq!(await_backup(all, north).await?, "new", "the remaining site is stopped");
+        Ok(())
+    });
 }
 
 #[test]
