@@ -1,5 +1,6 @@
 """The backup and the restore of a key whose newest versions were deleted."""
 
+import json
 import subprocess
 from collections.abc import Callable
 from typing import Any
@@ -34,6 +35,8 @@ def test_a_restore_returns_the_version_that_was_current_at_the_source(new_cluste
         listed = [(it["VersionId"], it["IsLatest"]) for page in pages for it in page["Versions"]]
         assert listed == [(worse, False), (bad, False), (good, True)]
     assert verify(node, backup) == (0, {})
+    (report,) = json.loads(node.cli("replication", "verify", source, "-o", "json", check=False).stdout)["targets"]
+    assert (report["differing"], report["extra"]) == (2, 2)
 
     # The deletions may have been malicious instead.
     access, secret = cluster.key

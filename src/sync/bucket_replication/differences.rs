@@ -60,9 +60,9 @@ impl KnownDifferences<'_> {
     pub(super) async fn record(self, result: &ReplicaComparison) -> Result<(), RegistryError> {
         // Damage has its own condition, and an extra object is not a write that the target lacks.
         let damaged = result.data.as_ref().map_or(0, |it| it.damaged);
-        let extra =
+        let listed =
             result.differences.iter().filter(|it| it.kind == ReplicaMismatch::Extra).count();
-        let count = result.differing.saturating_sub(damaged + extra as u64);
+        let count = result.differing.saturating_sub(damaged + result.extra.max(listed as u64));
         let (stored, is_complete) = (self.stored(), result.error.is_none() || result.objects_only);
         if is_complete && count == 0 && stored.is_some() {
             return self.store(None).await;

@@ -160,6 +160,9 @@ pub struct ReplicaComparison {
     /// key-value entries.
     #[serde(default)]
     pub objects_only: bool,
+    /// The number of extra versions in the mode `exact`, including those that are not listed.
+    #[serde(default)]
+    pub extra: u64,
 }
 
 impl ReplicaComparison {

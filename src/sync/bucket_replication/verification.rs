@@ -276,8 +276,9 @@ impl Replicator {
             &destination.peer,
             &options,
         );
-        let (comparison, obstacle) = compared.boxed().await.map_err(|error| error.to_string())?;
-        add_exact(result, comparison);
+        let (tally, obstacle) = compared.boxed().await.map_err(|error| error.to_string())?;
+        result.extra = tally.result.differing_versions.saturating_sub(tally.unreplicated);
+        add_exact(result, tally.result);
         let (peer, options) =
             (&destination.peer, DataOptions { depth, heals: result.repair, ..DataOptions::HEAL });
         let checked = exact::check_data(&self.catalog, bucket, subscription, peer, options);

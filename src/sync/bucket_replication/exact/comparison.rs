@@ -102,23 +102,9 @@ pub async fn compare(
     options: &CompareOptions,
 ) -> Result<Comparison, ExactError> {
     match Box::pin(compare_available(catalog, bucket, subscription, peer, options)).await? {
-        (comparison, None) => Ok(comparison),
+        (tally, None) => Ok(tally.result),
         (_, Some(obstacle)) => Err(ExactError::Retry(obstacle.to_report())),
     }
-}
-
-/// Works like [`compare`]. If the bucket has entries that the peer cannot receive, it compares only
-/// the objects and also returns the reason.
-pub(crate) async fn compare_available(
-    catalog: &Catalog,
-    bucket: &BucketRecord,
-    subscription: &Subscription,
-    peer: &ExactPeer,
-    options: &CompareOptions,
-) -> Result<(Comparison, Option<EntryObstacle>), ExactError> {
-    let (tally, obstacle) =
-        Box::pin(compare_all(catalog, bucket, subscription, peer, options)).await?;
-    Ok((tally.result, obstacle))
 }
 
 /// Returns the number of local versions and entries that the peer lacks or stores differently.
@@ -129,13 +115,15 @@ pub(crate) async fn count_unreplicated(
     peer: &ExactPeer,
 ) -> Result<u64, ExactError> {
     let options = CompareOptions { listed_max: 0, ..CompareOptions::default() };
-    match Box::pin(compare_all(catalog, bucket, subscription, peer, &options)).await? {
+    match Box::pin(compare_available(catalog, bucket, subscription, peer, &options)).await? {
         (tally, None) => Ok(tally.unreplicated),
         (_, Some(obstacle)) => Err(ExactError::Retry(obstacle.to_report())),
     }
 }
 
-async fn compare_all(
+/// Works like [`compare`]. If the bucket has entries that the peer cannot receive, it compares only
+/// the objects and also returns the reason.
+pub(crate) async fn compare_available(
     catalog: &Catalog,
     bucket: &BucketRecord,
     subscription: &Subscription,
@@ -192,12 +180,12 @@ enum Side {
 }
 
 /// The result under construction.
-struct Tally {
-    result: Comparison,
+pub(crate) struct Tally {
+    pub(crate) result: Comparison,
     /// The key of the latest difference.
     last_key: Option<Key>,
-    /// The number of differences in versions that the local bucket has.
-    unreplicated: u64,
+    /// The number of differences other than extra versions.
+    pub(crate) unreplicated: u64,
 }
 
 /// A position in the listing of one side.
