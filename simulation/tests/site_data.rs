@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use quorate_blob::BlobRepairSettings;
 use quorate_catalog::{
-    CatalogLimits, CheckDepth, DataQuery, DigestScope, ReplicaData, ReplicaRights, ReplicaSender,
+    CatalogLimits, CheckDepth, DamagedBody, DataCursor, DataQuery, DigestScope, ReplicaData,
+    ReplicaRights, ReplicaSender,
 };
 use quorate_network::client::HttpResponse;
 use quorate_network::client::s3::S3Request;
@@ -220,8 +221,7 @@ impl Pair {
     }
 }
 
-/// Corrupts the first version that was written, which no node notices before it reads it. A repeated
-/// delivery can leave an unreferenced duplicate, so every occurrence is corrupted.
+/// Corrupts the first version that was written, which no node notices before it reads it.
 fn rot(site: &Site) {
     let mut is_stored = false;
     for (disk, name) in
@@ -589,10 +589,15 @@ async fn heal_with_wrong_and_right_data(pair: &Pair, west: &Site) -> Result<()> 
     let node = west.node()?;
     let bucket = node.registry().bucket(BUCKET).unwrap();
     let scope = DigestScope { prefix: String::new(), rules: None };
-    let query = DataQuery { scope, depth: CheckDepth::Bytes, cursor: <_>::default() };
-    let page = Box::pin(node.catalog.find_damaged_bodies(&bucket, &query)).await?;
-    assert_eq!(page.damaged.len(), 1, "{page:?}");
-    let (body, key) = (&page.damaged[0], Some(page.damaged[0].key.clone()));
+    let (mut damaged, mut next) = (Vec::<DamagedBody>::new(), Some(DataCursor::default()));
+    while let Some(cursor) = next {
+        let query = DataQuery { scope: scope.clone(), depth: CheckDepth::Bytes, cursor };
+        let page = Box::pin(node.catalog.find_damaged_bodies(&bucket, &query)).await?;
+        damaged.extend(page.damaged);
+        next = page.next;
+    }
+    assert_eq!(damaged.len(), 1, "{damaged:?}");
+    let (body, key) = (&damaged[0], Some(damaged[0].key.clone()));
     let sender = ReplicaSender::Bucket(ReplicaRights { key, ..<_>::default() });
     let receiver = node.catalog.replica_receiver(&bucket, &sender)?;
     let heal = async |data: Bytes| {
