@@ -20,9 +20,19 @@ use crate::sites::Site;
 
 /// The time within which connected clusters must have restored the bytes.
 const HEALING_TIMEOUT: Duration = Duration::from_secs(240);
+/// The time within which the home must report damage that another cluster knows. It ends before
+/// the background healing starts, which would hide a false status.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time that the operator gives a repair before the next check.
 const REPAIR_PAUSE: Duration = Duration::from_secs(3);
 const RELEASE: &str = "<LegalHold><Status>OFF</Status></LegalHold>";
+
+/// Returns the number of the clients' versions that the health of `site` counts as unreadable.
+fn known_damage(site: &Site) -> anyhow::Result<u64> {
+    let node = site.node()?;
+    let bucket = node.registry().bucket(BUCKET).context("the bucket is missing")?;
+    Ok(node.catalog.damaged_versions(bucket.id))
+}
 
 impl Run {
     fn damaged_cluster(&self) -> Option<&Site> {
@@ -87,6 +97,8 @@ impl Run {
             for node in site.cluster.members() {
                 site.cluster.relieve(Fault::at(Kind::BayLost, node));
             }
+            let is_reported = async || self.check_damage_report(site).await;
+            self.judge(self.deployment.eventually(REPORT_TIMEOUT, is_reported).await);
             if !is_unaided {
                 self.request_repairs(seed).await?;
             }
@@ -98,6 +110,25 @@ impl Run {
         };
         let healed = self.deployment.eventually(HEALING_TIMEOUT, attempt).await;
         healed.with_context(|| format!("I18: {} is not healed (unaided: {is_unaided})", site.name))
+    }
+
+    /// Checks that the home does not call a cluster ready or caught up that knows of lost data.
+    async fn check_damage_report(&self, site: &Site) -> anyhow::Result<()> {
+        let home = self.home()?;
+        if home.name == site.name || known_damage(site)? == 0 {
+            return Ok(());
+        }
+        let (request, list, name) = match site.name == self.backup().name {
+            true => ("BUCKET_REPLICATION", "replications", "target"),
+            false => ("GET_PLACEMENT", "copies", "site"),
+        };
+        let report = self.call_ok(&home, &format!("{request} {BUCKET}")).await?;
+        let state = report[list].as_array().into_iter().flatten().find(|it| it[name] == site.name);
+        let is_admitted =
+            state.is_some_and(|it| it["condition"] != "ready" && it["caught_up"] != true);
+        ensure!(is_admitted, "I14: {} has lost data, but the home reports {report}", site.name);
+        self.count("damage reports");
+        Ok(())
     }
 
     async fn request_repairs(&self, seed: Seed) -> anyhow::Result<()> {
@@ -150,9 +181,7 @@ impl Run {
             return Box::pin(is_not_critical(&site.cluster)).await;
         }
         let is_intact = async || {
-            let node = site.node()?;
-            let bucket = node.registry().bucket(BUCKET).context("the bucket is missing")?;
-            let count = node.catalog.damaged_versions(bucket.id);
+            let count = known_damage(site)?;
             ensure!(count == 0, "I11: every version is readable, but {count} count as lost");
             Ok(())
         };

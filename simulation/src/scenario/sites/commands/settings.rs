@@ -1,7 +1,7 @@
 //! The reference model of settings, credentials and identities.
 //!
-//! Each setting is a register. It must show its last *binding* change, or a change that is not
-//! binding. An acknowledged change is binding unless a forced promotion may have discarded it,
+//! Each setting is a register. It must show its last *binding* change, or a later change that is
+//! not binding. An acknowledged change is binding unless a forced promotion may have discarded it,
 //! which requires that no site within reach of the new principal had it.
 
 use std::collections::BTreeSet;
@@ -74,10 +74,13 @@ impl Setting {
         takeovers: &Takeovers,
     ) -> anyhow::Result<Self> {
         let sites: Vec<&'static str> = results.iter().map(|it| it.0).collect();
-        let (binding, optional): (Vec<&Change>, Vec<&Change>) =
-            self.0.iter().partition(|change| takeovers.is_binding(change, &sites));
+        let binding = self.0.iter().rposition(|change| takeovers.is_binding(change, &sites));
+        let (earlier, current) = self.0.split_at(binding.unwrap_or(0));
+        // A command that timed out can still take effect.
+        let is_late =
+            |it: &&Change| takeovers.has_random_faults && it.evidence == Evidence::Unknown;
         let mut shown = None;
-        for change in optional.iter().chain(binding.last()).copied() {
+        for change in earlier.iter().filter(is_late).chain(current.iter().rev()) {
             let count = results.iter().filter(|it| change.effect.is_shown_by(&it.1)).count();
             ensure!(
                 count == 0 || count == results.len(),
@@ -87,15 +90,12 @@ impl Setting {
             shown = (count > 0).then_some(change).or(shown);
         }
         ensure!(
-            shown.is_some() || binding.is_empty(),
+            shown.is_some() || binding.is_none(),
             "I4: an acknowledged command was undone: {:?} after {:?} and {takeovers:?}",
             results.first(),
             self.0
         );
-        // A command that timed out can still take effect.
-        let late = optional
-            .into_iter()
-            .filter(|it| takeovers.has_random_faults && it.evidence == Evidence::Unknown);
+        let late = self.0.iter().filter(is_late);
         let settled = shown.map(|it| Change { evidence: Evidence::Settled, ..it.clone() });
         Ok(Self(late.cloned().chain(settled).collect()))
     }
@@ -112,7 +112,11 @@ mod tests {
             effect: Effect(effect.to_owned()),
             evidence,
         };
-        let setting = Setting(vec![change("rule", Evidence::Settled), change("!rule", deletion)]);
+        let setting = Setting(vec![
+            change("rule", Evidence::Unknown),
+            change("rule", Evidence::Settled),
+            change("!rule", deletion),
+        ]);
         let takeovers = Takeovers { failovers: [("east", "north")].into(), ..<_>::default() };
         let results = ["east", "west", "north"].map(|site| (site, "rule".to_owned()));
         setting.check(&results, &takeovers).is_ok()
