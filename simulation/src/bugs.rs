@@ -298,12 +298,12 @@ pub const NAMED: &[Bug] = &[
     ),
     sites(
         ("backup-not-inherited", "A copy queues nothing for replication targets."),
-        253,
+        264,
         "I14: an unsent object is COMPLETED",
     ),
     sites(
         ("leaving-copy-unsubscribed", "A copy loses its subscription when its removal starts."),
-        5,
+        20,
         "I2: a write is lost",
     ),
     sites(

@@ -332,7 +332,7 @@ pub const TABLE: &[Entry] = &[
     ),
     seeds(
         Mutation::AskOldName,
-        ("values", 25, 84, 60),
+        ("values", 99, 158, 30),
         1,
         "I8: no replica of a version's data remains",
     ),
