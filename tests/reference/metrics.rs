@@ -64,7 +64,10 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
             "slow_replica_",
         ],
     ),
-    ("Data integrity", &["scrub", "inline_", "objects_at_risk", "lost_", "damage_"]),
+    (
+        "Data integrity",
+        &["scrub", "inline_", "objects_at_risk", "lost_", "possible_loss_", "damage_"],
+    ),
     ("Packing", &["pack"]),
     ("Re-encoding", &["reencod", "zone_unsafe_"]),
     (
