@@ -218,6 +218,11 @@ impl TestNode {
     }
 
     fn join(&mut self, boot: u32, seeds: Vec<SocketAddr>) {
+        self.gossip = Some(self.start_gossip(self, boot, seeds));
+    }
+
+    /// Starts this node's gossip, with chitchat's own task on the runtime of `host`.
+    fn start_gossip(&self, host: &Self, boot: u32, seeds: Vec<SocketAddr>) -> Arc<ChitchatGossip> {
         let config = GossipConfig {
             cluster_id: "test".to_owned(),
             node: self.id,
@@ -226,12 +231,9 @@ impl TestNode {
             seeds: seeds.iter().map(ToString::to_string).collect(),
             interval: Duration::from_millis(250),
         };
-        let starting = async {
-            let tasks = Arc::new(TokioTasks::current());
-            let clock = Arc::clone(&self.clock);
-            ChitchatGossip::start(Arc::clone(&self.transport), config, clock, tasks).await
-        };
-        self.gossip = Some(self.run(starting).unwrap());
+        let tasks = Arc::new(self.run(async { TokioTasks::current() }));
+        let clock = Arc::clone(&self.clock);
+        host.run(ChitchatGossip::start(Arc::clone(&self.transport), config, clock, tasks)).unwrap()
     }
 
     /// Waits until the gossip state satisfies `condition`. Returns false if `limit` expires first.
@@ -861,6 +863,21 @@ fn gossip_of(incarnations: u16) -> Bytes {
 
 #[test]
 fn gossip_termination_is_reported() {
+    let (node, host) = (TestNode::start(1, SECRET, 0), TestNode::start(2, SECRET, 0));
+    let gossip = node.start_gossip(&host, 1, Vec::new());
+    let (ended, deadline) = (gossip.ended(), deadline_in(&*node.clock, GOSSIP_TIMEOUT));
+    assert!(ended.borrow().is_none());
+
+    host.kill();
+
+    while ended.borrow().is_none() {
+        assert!(node.clock.monotonic() < deadline, "the termination was not reported");
+        node.run(node.clock.sleep(Duration::from_millis(10)));
+    }
+}
+
+#[test]
+fn restart_loop_does_not_terminate_gossip() {
     let (mut node, peer) = (TestNode::start(1, SECRET, 0), TestNode::start(2, SECRET, 0));
     node.join(1, Vec::new());
     peer.transport.learn(node.id, node.address);
@@ -876,7 +893,9 @@ fn gossip_termination_is_reported() {
     };
 
     assert_eq!(send_until(600, Duration::from_secs(1)), None);
-    assert!(send_until(895, Duration::from_secs(20)).is_some());
+    assert_eq!(send_until(895, Duration::from_secs(3)), None);
+    let looping = NodeId::from_bytes([9; 16]);
+    assert!(node.wait_for_gossip(GOSSIP_TIMEOUT, |peers| peers.contains_key(&looping)));
 }
 
 #[test]
